@@ -25,7 +25,8 @@ struct State {
     pauses: usize,
     /// True while the reader waits for the rest of a frame.
     is_in_frame: bool,
-    /// For each direction, the last time at which a slowly arriving frame made progress.
+    /// The last time at which a frame in slow transit made progress. This field is for sent frames, and the next one
+    /// for received frames.
     send_progress: Option<Instant>,
     receive_progress: Option<Instant>,
 }
@@ -83,12 +84,12 @@ impl Activity {
         }
     }
 
-    /// Returns whether the peer has reported after `time` that it is reading a backlog.
+    /// Returns whether the peer has reported, after `time`, that frames from this node are arriving slowly.
     pub(crate) fn had_send_backlog(&self, time: Instant) -> bool {
         self.state.lock().send_progress > Some(time)
     }
 
-    /// Returns whether a backlog in either direction may have delayed a frame after `time`.
+    /// Returns whether a slow transfer in either direction may have delayed other frames after `time`.
     pub(crate) fn had_backlog(&self, time: Instant) -> bool {
         let state = self.state.lock();
         state.is_in_frame || state.send_progress.max(state.receive_progress) > Some(time)

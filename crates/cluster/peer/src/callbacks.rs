@@ -1,7 +1,7 @@
 //! Callback connections, over which a hub calls an edge node.
 //!
-//! An edge node keeps one such connection open to each hub. Both ends treat an open connection as proof that the other node
-//! is reachable.
+//! An edge node accepts no connections, so it keeps one callback connection open to each hub. A hub is any node that is
+//! not an edge node. Both ends treat an open connection as proof that the other node is reachable.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -149,8 +149,8 @@ pub(crate) async fn accept(shared: &PeerContext, session: Session, transport: Tr
     let Some(node) = session.they.id.filter(|_| session.they.is_edge()) else {
         return;
     };
-    // A second process on a copy of the data directory must not displace a live connection of the first. Otherwise the copy
-    // could register.
+    // A different boot id means a restart, or a second process on a copy of the data directory. Keep the old connection
+    // if it still answers a ping. Otherwise the copy could displace the original, and register in its place.
     let other_boot = shared.callbacks.connection(node);
     if other_boot.is_some_and(|it| it.they().boot != session.they.boot) {
         let ping = call(

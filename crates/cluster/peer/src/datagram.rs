@@ -69,7 +69,7 @@ pub struct DatagramCounters {
     pub opened: u64,
     /// Dropped: too short, too long, or not of this protocol and version.
     pub foreign: u64,
-    /// Dropped: sealed with a key that is not in the ring.
+    /// Dropped: encrypted with a key that is not among this node's cluster keys.
     pub unknown_key: u64,
     /// Dropped: failed authentication (corrupt, forged, or from another cluster).
     pub forged: u64,
@@ -87,7 +87,8 @@ struct Key {
 }
 
 impl Sealer {
-    /// Creates the sealer for one boot of a node. Uses the fixed, publicly known key if `keys` is `None`.
+    /// Creates the sealer for one process of a node, which `boot` identifies. Uses the fixed, publicly known key if
+    /// `keys` is `None`.
     pub fn new(cluster: ClusterId, boot: BootId, keys: Option<&ClusterKeys>) -> Self {
         Self {
             keys: key_ring(keys),

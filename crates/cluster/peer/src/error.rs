@@ -25,7 +25,8 @@ pub enum CallError {
         reason: String,
         delivery: DeliveryState,
     },
-    /// The link failed after the request was sent, and another route works. A retry uses that route.
+    /// The route to the peer failed after the request may have been sent. Another route works (direct or through a
+    /// relay), and a retry uses it.
     #[error("the link was cut before the answer came")]
     Rerouted,
     #[error(
@@ -173,7 +174,7 @@ numbered! {
         /// The process runs on a stale copy of a data directory, or conflicts with another process of the same node id.
         OldCopy = 6,
         Removed = 7,
-        /// The id belongs to another data directory.
+        /// The node id is registered with a different data directory.
         OtherDisk = 8,
         /// A different node than the expected one is listening at the address.
         OtherNode = 9,
@@ -182,8 +183,8 @@ numbered! {
         Closing = 11,
         /// Only one side uses TLS, or plaintext is not allowed for the address.
         Transport = 12,
-        /// The rejected node's cluster was recovered from the rejecting node's cluster, or both were recovered from the
-        /// same cluster.
+        /// The cluster ids differ because of a recovery (`hark node recover`). Either the rejected node's cluster was
+        /// recovered from the rejecting node's cluster, or both were recovered from the same cluster.
         Recovered = 13,
     }
 }

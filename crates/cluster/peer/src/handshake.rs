@@ -218,8 +218,10 @@ impl LocalSide<'_> {
     }
 }
 
-/// Downgrades a refusal from a peer that has not authenticated yet. Codes such as `Removed` make this node exit, so
-/// they are accepted only from an authenticated member.
+/// Downgrades a refusal from a peer that has not authenticated yet to `NotAdmitted`, unless it concerns only the
+/// connection.
+///
+/// Codes such as `Removed` make this node exit, so they are accepted only from an authenticated member.
 fn distrust_refusal(error: HandshakeError) -> HandshakeError {
     use RejectionCode::{Certificate, Closing, Key, Protocol, Transport, Version};
     match error {

@@ -38,7 +38,8 @@ pub(crate) struct Server {
     /// lines.
     rejection_log: LogRateLimiter,
     limit_log: LogRateLimiter,
-    /// Memory budgets for request bodies. Each lane has its own, so that record traffic cannot block Raft.
+    /// Memory budgets for request bodies. The control lane has its own, so that record traffic cannot block Raft. All
+    /// other lanes share `data_budget`.
     control_budget: Arc<Semaphore>,
     data_budget: Arc<Semaphore>,
 }

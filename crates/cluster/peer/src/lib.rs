@@ -6,6 +6,9 @@
 //! them. An edge node accepts no connections, so it also dials the connection that carries the calls to it: a
 //! *callback* connection.
 //!
+//! A *hub* is any node that is not an edge node. A *link* is the network path between two nodes. A *boot* is one
+//! process of a node, from its start to its exit. A [`Lane`] is a class of calls that has its own connection.
+//!
 //! By design, this crate does not interpret the requests of any service, and does not retry calls that may have
 //! arrived.
 //!

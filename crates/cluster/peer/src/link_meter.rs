@@ -1,4 +1,5 @@
-//! Estimates the speed of the link to a node. Callers use the estimate to choose the size of their transfers.
+//! Estimates the speed of the network link to a node. Callers use the estimate to choose the size of their transfers
+//! (requests and responses).
 //!
 //! The transfer size starts small, and grows with each transfer that arrives without delay. After a delayed transfer, it
 //! follows the rate that the receiver has measured. Only time on the wire counts, so a slow disk or handler does not shrink
@@ -32,8 +33,8 @@ const NARROW_BYTES_PER_SECOND: f64 = 2e6;
 /// The time for which a link keeps counting as slow after a slow transfer. It covers repeated retransmissions on a
 /// lossy link.
 const SLOW_FOR: Duration = Duration::from_secs(10);
-/// A high-latency link keeps counting as slow for longer, by this multiple of its retransmission time, because its
-/// transfers are far apart.
+/// This multiple of a link's [`retransmission_time`] is added to [`SLOW_FOR`], because transfers on a high-latency link
+/// are far apart.
 const SLOW_FOR_RETRANSMISSIONS: u32 = 25;
 const LOSSES_IN_A_ROW: u32 = 3;
 
@@ -85,8 +86,8 @@ pub(crate) struct LinkMeter {
 
 #[derive(Debug, Default)]
 struct LinkTimes {
-    /// The minimum round-trip time since the last handshake. Later samples also include the queueing delay that the
-    /// transfers themselves cause.
+    /// The minimum round-trip time since the last handshake. The minimum is used because other samples include the
+    /// queueing delay that the transfers themselves cause.
     round_trip: Option<Duration>,
     slow_progress: Option<Instant>,
 }

@@ -35,7 +35,7 @@ pub struct RegisteredMember {
     pub id: NodeId,
     /// The node's peer address, as `host:port`.
     pub address: String,
-    /// The node's latest registered boot. Gossiped claims about a later boot are ignored.
+    /// The node's latest process that the catalog has registered. Gossip about a later process is ignored.
     pub process: (Incarnation, BootId),
 }
 
@@ -49,6 +49,7 @@ pub trait Membership: Debug + Send + Sync + 'static {
     /// Sets the nodes of the cluster; this node may be omitted. Messages from unlisted nodes are ignored.
     fn set_member_list(&self, member_list: Vec<RegisteredMember>);
 
-    /// Reports that a connection to `node` failed or works again. The report is not gossiped, and expires.
+    /// Reports that a connection to `node` failed or works again. The report only sets [`MemberRow::is_link_suspected`]
+    /// for a limited time, and is not gossiped.
     fn report_link(&self, node: NodeId, works: bool);
 }

@@ -1,7 +1,7 @@
 //! The write queue of a connection, and the task that drains it.
 //!
-//! Frames are written in order, except that a small response overtakes the large frames that are still queued. Otherwise
-//! the receipt for a publish would wait behind megabytes of responses to readers.
+//! Frames are written in order, except that a small response overtakes the large frames that are still queued.
+//! Otherwise the acknowledgement of a publish would wait behind megabytes of responses to readers.
 
 use std::collections::VecDeque;
 use std::future::{Future, poll_fn};
@@ -337,8 +337,8 @@ async fn step(
     }
 }
 
-/// The state of a request: queued, being written, or cancelled. Holds the call's permits for as long as the caller
-/// waits or the frame is queued.
+/// The state of a request: queued, being written, or cancelled. Holds the call's share of the connection's limits on
+/// calls and bytes for as long as the caller waits or the frame is queued.
 #[derive(Debug)]
 pub(crate) struct RequestTicket {
     state: AtomicU8,

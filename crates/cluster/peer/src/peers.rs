@@ -44,7 +44,8 @@ impl PeerOptions {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerTimings {
     pub connect: Duration,
-    /// The handshake timeout, including TLS. Capped at [`limits::PEER_HANDSHAKE_TIMEOUT`].
+    /// The handshake timeout, including TLS. This setting is capped at [`limits::PEER_HANDSHAKE_TIMEOUT`], but known
+    /// nodes and high-latency links get extra time.
     pub handshake: Duration,
     pub ping: Duration,
     /// A connection is considered dead after this long without activity from the peer.
@@ -137,7 +138,8 @@ impl PeerContext {
         }
     }
 
-    /// Returns the meter of the link to a node, or a new one for a process without an id.
+    /// Returns the speed and round-trip measurements for a node. A peer without a node id gets new ones, which are not
+    /// stored.
     pub(crate) fn link_meter(&self, node: Option<NodeId>) -> Arc<LinkMeter> {
         let shared = |id| Arc::clone(self.link_meters.lock().entry(id).or_default());
         node.map(shared).unwrap_or_default()
@@ -193,7 +195,8 @@ impl Peers {
         Ok(address)
     }
 
-    /// Lets an edge node serve calls, over the connections of [`Self::serve_callbacks`].
+    /// Lets an edge node serve calls without a listener. The calls arrive over the connections that
+    /// [`Self::serve_callbacks`] opens.
     pub fn serve_without_port(&self, services: Arc<dyn Services>) {
         self.start_server(None, services);
     }
@@ -283,7 +286,8 @@ impl Peers {
             .await
     }
 
-    /// Calls like [`Self::call`] on a chosen lane, and records in `dispatch` whether the request may have been sent.
+    /// Works like [`Self::call`], but uses the [`crate::Lane`] that `on` names, and records in `dispatch` whether the
+    /// request may have been sent.
     pub async fn call_on(
         &self,
         to: &Target,

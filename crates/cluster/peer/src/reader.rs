@@ -40,7 +40,7 @@ pub(crate) struct ReadLimits {
     /// The connection's own byte budget. Acquired first, so that a connection at its limit holds none of the shared
     /// budget while it waits.
     pub(crate) own: Arc<Semaphore>,
-    /// The byte budget shared by all connections of the lane.
+    /// The byte budget shared with other connections. There is one for the control lane, and one for all other lanes.
     pub(crate) shared: Arc<Semaphore>,
     /// The maximum frame size, including the header.
     pub(crate) frame_bytes_max: usize,

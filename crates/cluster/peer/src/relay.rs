@@ -1,4 +1,4 @@
-//! Routes around cut links.
+//! Relays calls through a third node when the network link between two nodes is cut.
 //!
 //! Two nodes may fail to reach each other although a third node reaches both. That node then relays their calls: one
 //! hop, never two.
@@ -11,8 +11,8 @@
 //! calls on the old route end at once. A request that was not sent yet takes the new route. Any other call fails with
 //! [`CallError::Rerouted`], because only its caller knows whether it is safe to retry.
 //!
-//! The relay vouches for the identity that the caller has proven to it. A node whose release lacks the relay services
-//! refuses them, and is not used as a relay again for a minute.
+//! The relay forwards the identity that the caller has proven in its handshake, and the target trusts the relay. A node
+//! whose release lacks the relay services refuses them, and is not used as a relay again for a minute.
 
 mod message;
 mod monitor;
@@ -38,7 +38,7 @@ use crate::{
     Admission, CallError, Caller, DeliveryState, Lane, SentFlag, Service, ServiceLane, Services,
 };
 
-/// If a direct call fails sooner than this, the target's host has refused the connection, which means that the target's
+/// If a direct call fails sooner than this, the target's host has probably refused the connection, because the target's
 /// process has exited.
 const REFUSED_WITHIN: Duration = Duration::from_millis(100);
 const ATTEMPTS_MAX: usize = 3;
@@ -294,7 +294,7 @@ impl Call {
     }
 }
 
-/// Handles [`Service::Passed`]: a call that the member `by` relays for another node.
+/// Handles [`Service::Passed`] on the target of a relayed call. `by` is the relay.
 pub async fn answer_passed(
     services: &dyn Services,
     admission: &dyn Admission,

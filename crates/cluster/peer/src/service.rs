@@ -54,7 +54,8 @@ impl Service {
         }
     }
 
-    /// Returns whether the service may be called on `lane`. Pings and relayed calls may use any lane.
+    /// Returns whether the service may be called on `lane`. Pings and relayed calls may use any lane, and any service
+    /// may use the callback lane.
     pub(crate) fn travels_on(self, lane: Lane) -> bool {
         matches!(self, Self::Ping | Self::Relay | Self::Passed)
             || [self.lane(), Lane::Callback].contains(&lane)

@@ -30,8 +30,8 @@ impl fmt::Display for Source {
     }
 }
 
-/// An LRU set of the sources of authenticated nodes. It grants no access, only priority when handshakes are at their
-/// limit.
+/// An LRU set of the sources of authenticated nodes. It grants no access, only a longer handshake timeout and priority
+/// when too many handshakes are pending.
 #[derive(Debug, Default)]
 pub(crate) struct KnownSources(Mutex<SourceLru>);
 

@@ -35,7 +35,7 @@ pub trait Admission: Send + Sync + 'static {
 pub struct Caller {
     /// The caller's identity. It is authenticated only if a certificate or a cluster key is in use.
     pub claim: PeerIdentity,
-    /// `None` for a relayed call.
+    /// The caller's software release, or `None` for a relayed call.
     pub release: Option<Release>,
     pub address: SocketAddr,
     pub(crate) certificate: Option<CertificateDer<'static>>,

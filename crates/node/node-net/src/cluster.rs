@@ -108,8 +108,8 @@ impl Cluster for NodeCluster {
             return presence.map_or_else(|| fenced || catalog.is_edge(node), |it| !it.is_connected);
         }
         match self.seen().liveness(node) {
-            // If a controller is able to fence the node, wait for it to do so. The node may be alive, with only its
-            // gossip datagrams being lost.
+            // If a controller is able to fence the node (mark it as down in the catalog), wait for it to do so. The
+            // node may be alive, with only its gossip datagrams being lost.
             Liveness::Down => fenced || !self.can_be_fenced(node),
             Liveness::Alive | Liveness::Suspected => false,
             // Just after startup gossip has seen no peers, so rely on the catalog.
@@ -177,8 +177,8 @@ impl Cluster for NodeCluster {
 
     fn hand_over_control(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
-            // Skip the transfer if this node is the only voter. Moving its vote would be a membership change, which
-            // this node would first have to write to disk.
+            // Skip the transfer if this node is the only voter. Moving its vote would be a Raft membership change,
+            // which needs a write to this node's disk, and this method must work without one.
             if self.control.status().voters.len() > 1 {
                 self.control.hand_over(LEADER_TRANSFER_TIMEOUT).await;
             }
@@ -405,7 +405,7 @@ impl NodeCluster {
                 .has_majority(self.me, &self.control.status().voters)
     }
 
-    /// Returns true if a controller other than `node` has a majority, and so can fence `node`.
+    /// Returns true if a controller other than `node` has a majority, and so can mark `node` as down (fence it).
     fn can_be_fenced(&self, node: NodeId) -> bool {
         let status = self.control.status();
         let controller = status.controller.map(catalog::RaftId::node);

@@ -1,4 +1,4 @@
-//! Tracks the progress of this boot's registration, and what it is waiting for.
+//! Tracks the registration of this process in the cluster's catalog, and what the registration is waiting for.
 
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use tokio::sync::watch;
 
 const REGISTRATION: &str = "its cluster to register this start";
 
-/// Clones share the same state.
+/// The progress of this process's registration. Clones share the same state.
 #[derive(Debug, Clone, Default)]
 pub struct JoinProgress(Arc<Inner>);
 
@@ -67,7 +67,8 @@ impl JoinProgress {
         self.0.round.lock().duplicate.is_some()
     }
 
-    /// Returns true if `node` responded in the latest round. Always true after registration, when gossip takes over.
+    /// Returns true if `node` responded in the latest round of probes. Always true after registration, when gossip
+    /// takes over.
     pub(crate) fn has_responded(&self, node: NodeId) -> bool {
         *self.0.stage.borrow() == Stage::Registered || self.0.round.lock().members.contains(&node)
     }

@@ -11,8 +11,8 @@ pub struct QuorumMonitor {
 }
 
 impl QuorumMonitor {
-    /// Evaluates the voters in `status`. `is_led` is true if this node hears from a controller. Without a controller
-    /// there is no majority, regardless of `is_silent`.
+    /// Evaluates the voters in `status`. `is_led` is true if this node hears from a controller. If it is false, only
+    /// the controller itself reports a majority, regardless of `is_silent`.
     pub fn of(status: &Status, is_led: bool, is_silent: impl Fn(NodeId) -> bool) -> Self {
         let voters: SortedSet<NodeId> = status.voters.iter().map(|voter| voter.node()).collect();
         let all = voters.len();

@@ -51,8 +51,8 @@ struct Inner {
     /// The id of a different cluster that has answered at a hub's address since this edge node last connected to a hub,
     /// if any.
     other_cluster: Mutex<Option<ClusterId>>,
-    /// Set once this edge node finds that it has changes that its cluster has lost. The node then no longer connects to
-    /// any hub.
+    /// Set once this edge node finds that its catalog has changes that the cluster has lost in a restore. The node then
+    /// no longer connects to any hub.
     lost_history: std::sync::OnceLock<ClusterId>,
     outdated: OutdatedPeers,
     missed_recovery: Once,
@@ -134,7 +134,8 @@ impl Links {
         }
     }
 
-    /// Returns the estimates for the link that carries the calls to a node. For a relayed node that is the first hop.
+    /// Returns the speed estimates for the network link that carries the calls to a node. For a relayed node that is
+    /// the first hop.
     pub(crate) fn link_speed(&self, to: NodeId) -> LinkSpeed {
         let next_hop = self.0.routes.relay_for(to).unwrap_or(to);
         self.0.peers.link_speed(next_hop)
@@ -265,7 +266,7 @@ impl Links {
         }
     }
 
-    /// Reports the state of the link to gossip, which looks for another route if the link has failed.
+    /// Tells the failure detector whether the connection to `to` works. The report changes only the local member view.
     fn report(&self, to: NodeId, response: &Result<Bytes, CallError>) {
         let works = match response {
             Ok(_) => true,
@@ -289,7 +290,8 @@ impl DirectLinks for Links {
         Box::pin(self.call_directly(to, on, body, deadline, dispatch))
     }
 
-    /// Returns the relay candidates for `to`: the other live hubs, unfenced and nearest first.
+    /// Returns the relay candidates for `to`: the other live hubs, nearest first. Hubs that the controller has fenced
+    /// come last.
     fn others(&self, to: NodeId) -> Vec<NodeId> {
         let me = self.0.state.member().map(|me| me.raft_id.node());
         let view = self.0.gossip.view();
@@ -369,7 +371,9 @@ impl Admission for CatalogAdmission {
 }
 
 /// Returns true if the peer's rejection of this process is permanent, because every later revision of the peer's
-/// catalog would reject it too. [`control::Control::yields_to`] decides whether this node accepts the rejection.
+/// catalog would reject it too.
+///
+/// [`control::Control::yields_to`] decides whether this node accepts the rejection.
 pub fn is_final(rejection: &Rejection) -> bool {
     use RejectionCode::{OldCopy, OtherDisk, Removed};
     matches!(rejection.code, OldCopy | Removed | OtherDisk) && rejection.by == RejectingSide::Them

@@ -81,7 +81,7 @@ async fn watch_certificates(tls: ServerTls, clock: SystemClock) {
 
 /// Adds the administrator once the cluster accepts changes, unless a user exists. Several nodes may race to do this.
 async fn add_first_user(owner: Client, name: String, password: Secret) {
-    // Until this boot is registered, the local catalog may be stale and miss existing users.
+    // Until the cluster has registered this process, the local catalog may be stale and miss existing users.
     while owner.readiness().waits_for.is_some() {
         sleep(POLL_INTERVAL / 10).await;
     }

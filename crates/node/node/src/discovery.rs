@@ -76,8 +76,11 @@ impl Client {
         Self { service, me }
     }
 
-    /// Registers this member periodically, because the service may lose its map and new nodes must find the cluster.
-    /// Passes each response to `on_map`, because the service cannot push to a node that requires a login or TLS.
+    /// Registers this member with the discovery service periodically, in case the service has lost its map of the
+    /// nodes.
+    ///
+    /// Passes each returned map to `on_map`, because the service cannot push its map to a node that requires a login or
+    /// TLS.
     pub(crate) async fn keep_registered(
         self,
         control: Control,

@@ -54,8 +54,8 @@ async fn look_for_hubs(join: &Join) {
     }
 }
 
-/// Returns the hubs in the catalog, and the hubs that have answered a probe. The latter are needed to receive the catalog
-/// at all.
+/// Returns the hubs in the catalog, and the hubs that have answered a probe. A new edge node has an empty catalog, and
+/// must connect to a probed hub to receive one.
 fn known_hubs(join: &Join) -> SortedSet<NodeId> {
     if join.control.identity().member.is_none() {
         return SortedSet::new();
@@ -64,7 +64,7 @@ fn known_hubs(join: &Join) -> SortedSet<NodeId> {
     let mut hubs = join.links.book().hinted_nodes();
     hubs.retain(|id| catalog.node(*id).is_none() && !catalog.is_removed(*id));
     hubs.extend(catalog.hubs().map(|hub| hub.id));
-    // The catalog lists this node as a hub until its first registration as an edge node.
+    // Exclude this node. If it was a hub before, the catalog lists it as one until it registers as an edge node.
     hubs.retain(|id| Some(*id) != join.control.identity().node());
     hubs
 }
@@ -72,7 +72,8 @@ fn known_hubs(join: &Join) -> SortedSet<NodeId> {
 async fn keep_connected(links: Links, hub: NodeId) {
     let mut backoff = Backoff::new(RETRY_DELAY_MIN, RETRY_DELAY_MAX);
     let mut jitter = Rng::new(OsEntropy.u64());
-    // The address that worked last comes first, and stays known when the address book drops its hint.
+    // The address that worked last is tried first. It is kept here because the address book forgets a probed address
+    // when the hub registers again.
     let mut last_address = None::<String>;
     let mut is_reported = false;
 

@@ -1,5 +1,5 @@
-//! The extra ports for Kafka and MQTT clients, which can also use the client port. If an extra port cannot be opened,
-//! the node starts without it.
+//! The extra ports for Kafka and MQTT clients. These clients can also use the main client port, so if an extra port
+//! cannot be opened, the node starts without it.
 
 use std::net::SocketAddr;
 

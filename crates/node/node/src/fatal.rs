@@ -14,7 +14,8 @@ const TARGET: &str = "node::node";
 /// Polling interval for failures that send no notification.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Waits for a Raft failure, or a rejection by the catalog or by a member. Being suspected in gossip is not fatal.
+/// Waits until this node must stop: Raft has failed, the catalog or a member rejects this node, or this hub has missed
+/// a restore of its cluster. Being suspected in gossip is not fatal.
 pub(crate) async fn failure(control: &Control, links: &Links) -> StartError {
     let mut catalogs = control.watch();
     let mut reported = SortedSet::new();

@@ -1,9 +1,9 @@
 //! Handles the old data of an edge node that rejoins its cluster after the cluster was restored from a backup.
 //!
-//! The restored cluster has new ids for its nodes and topics. So the edge node moves its data into a subdirectory, and
-//! joins as a new node. It then uploads the records that the backup lacks, and deletes the old data. If the restored
-//! cluster has kept its ids, the node instead keeps its data in place, and only uploads the records that the hubs have
-//! lost.
+//! If the restored cluster has new ids for its nodes and topics, the edge node moves its data into a subdirectory (the
+//! *former data*), and joins as a new node. It then uploads the records that the backup lacks, and deletes the old
+//! data. If the restored cluster has kept its ids, the node instead keeps its data in place, and only uploads the
+//! records that the hubs have lost.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -65,8 +65,11 @@ pub(crate) fn has_rejoined(data: &Path) -> bool {
     data.join(REJOINED).exists()
 }
 
-/// Returns an error if the node has rejoined with its data, but the restored hubs do not know the node. Its slot may
-/// now belong to another node, so the next start moves the data aside. In all other cases the future never completes.
+/// Returns an error if the node has rejoined with its data, but the restored hubs do not know the node. Otherwise never
+/// completes.
+///
+/// The node's slot (the partition number of its logs in gossip topics) may now belong to another node, so the next
+/// start moves the data into a subdirectory.
 pub(crate) async fn until_forgotten(data: &Path, join: &Join) -> StartError {
     let member = join.control.identity().member;
     match member.filter(|_| has_rejoined(data)) {

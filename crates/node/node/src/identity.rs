@@ -1,7 +1,7 @@
 //! Determines the node's id from its settings, its data directory and its certificate.
 //!
-//! A name in the peers file has no fixed id, because users edit the file. A member keeps the id in its data directory,
-//! and a new node asks the cluster (`join::id_offer`).
+//! A node's position in the peers file only suggests its id, because users edit the file. A member keeps the id in its
+//! data directory, and a new node asks the cluster (`join::id_offer`).
 
 use std::path::Path;
 

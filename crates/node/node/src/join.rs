@@ -1,4 +1,7 @@
 //! Cluster entry: a node founds a cluster, joins one, or registers again with the cluster that it belongs to.
+//!
+//! A *boot* is one process of a node, from its start to its exit. Every boot must be *registered*, that is, recorded in
+//! the catalog through Raft. A *probe* asks a peer for its identity and for the addresses that it knows.
 
 mod checks;
 mod client;
@@ -48,7 +51,7 @@ const CATALOG_REPORT_DELAY: Duration = Duration::from_secs(5);
 const VOTERS_FOR_FAILOVER: usize = 3;
 const VOTERS_TIMEOUT: Duration = Duration::from_secs(3);
 const VOTERS_POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// Timeout for asking a peer for its claim (its id, boot and incarnation).
+/// Timeout for connecting to a peer to learn the identity that it presents in the handshake.
 pub(crate) const CLAIM_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -56,16 +59,17 @@ pub(crate) const CLAIM_TIMEOUT: Duration = Duration::from_secs(1);
 pub enum JoinOutcome {
     Founded,
     Joined,
-    /// The node was already a member before this boot.
+    /// The node was already a member, and has restarted.
     Resumed,
 }
 
-/// Registers this boot of the node with its cluster.
+/// Registers this process (boot) of the node with its cluster.
 #[derive(Debug)]
 pub(crate) struct Join {
     pub control: Control,
     pub links: Links,
-    /// `None` if the node was already a member when it started.
+    /// The state machine that decides whether to found or join a cluster. `None` if the node was already a member when
+    /// it started.
     pub formation: Option<Arc<SharedFormation>>,
     pub progress: JoinProgress,
     pub sources: PeerSources,
@@ -74,7 +78,7 @@ pub(crate) struct Join {
     introduction: JoinSettings,
     /// The node's name in the peers file, if the cluster may choose its id.
     name: Option<String>,
-    /// The only id for which the node's certificate is valid.
+    /// The node id in this node's certificate, if the certificate is valid for exactly one id.
     certified_id: Option<NodeId>,
     address: PeerAddress,
     /// The time at which a majority of the voters first responded during this boot.
@@ -140,7 +144,8 @@ impl Join {
         }
     }
 
-    /// Returns true if the node is new, and needs an answer from other nodes before it can serve.
+    /// Returns true if the node is new and has configured peers or a discovery service, so that it must wait for them
+    /// before it can serve.
     pub(crate) fn seeks_first_peers(&self) -> bool {
         let has_sources = !self.sources.list.is_empty() || self.sources.discovery.is_some();
         self.formation.is_some() && has_sources

@@ -1,14 +1,14 @@
 //! Starts and runs a node from a [`NodePlan`]. The crate prints nothing: it logs, and returns a [`StartError`].
 //!
-//! [`Node::start`] lists the parts in the order in which they start: `ports`, `storage`, `transport`, Raft, `join`,
-//! `membership`, the broker with its view of the `cluster`, and the doors.
+//! [`Node::start`] starts the parts in this order: `ports`, `storage`, `transport`, Raft, `join`, `membership`, the
+//! broker with its view of the `cluster`, and the doors.
 //!
 //! This crate is built without optimisation. Code that runs for each connection or message belongs in [`node_net`].
 //!
 //! The entry points are not generic and return boxed futures, so that callers do not compile the node's code again.
 //!
 //! While a new node waits for its peers, the gRPC and Kafka doors respond from their `waiting.rs`, and HTTP with
-//! `not_registered`. A member that finds no majority serves only reads and gossip topics.
+//! `not_registered`. A restarted member that finds no Raft majority serves only reads and gossip topics.
 //!
 //! `identity.rs` determines the node's id from the settings, the data directory and the certificate. A node with a new
 //! name in the peers file asks a member for its id (`join/id_offer.rs`). In an encrypted cluster,

@@ -37,11 +37,11 @@ const REPORT_DELAY: Duration = Duration::from_secs(2);
 pub enum Event {
     /// The node serves readers, but is not registered yet. The string describes what the registration is waiting for.
     Waiting(String),
-    /// The cluster has registered this boot. This is the last event.
+    /// The cluster has registered this process in its catalog. This is the last event.
     Registered {
         entry: JoinOutcome,
         nodes: usize,
-        /// `off`, `optional` or `required`.
+        /// The login mode: `off`, `optional` or `required`.
         login: String,
         warnings: Vec<String>,
     },
@@ -49,8 +49,8 @@ pub enum Event {
 
 type OnEvent<'a> = &'a mut dyn FnMut(Event) -> ControlFlow<()>;
 
-/// The task that registers this boot and then starts gossip. Without a Raft majority it is still running when the doors
-/// open. Dropping it aborts the task.
+/// The task that registers this process with the cluster and then starts gossip. Without a Raft majority it is still
+/// running when the client ports open. Dropping it aborts the task.
 struct Registration {
     task: JoinSet<Result<JoinOutcome>>,
     entry: Option<JoinOutcome>,
@@ -187,7 +187,7 @@ impl Node {
         let mut outcome = Ok(());
         let until = async {
             tokio::select! {
-                // The doors stay open until leadership of all partitions has been transferred.
+                // The client ports stay open until leadership of all partitions has been transferred.
                 () = stop => broker.leave().await,
                 failure = fatal::failure(control, links) => outcome = Err(failure),
                 failure = self.files.until_missing() => outcome = Err(failure),

@@ -42,7 +42,7 @@ pub struct NodePlan {
     pub engine: Engine,
     pub name: String,
     pub sealer: Option<Arc<Sealer>>,
-    /// True if the node may join without `sealer` although other nodes encrypt.
+    /// True if the node may join without an encryption key (`sealer`) although other nodes encrypt their records.
     pub allows_unencrypted: bool,
     /// The settings that a new node should have in common with this one. `/status` reports them.
     pub shared_settings: Vec<String>,
@@ -162,9 +162,9 @@ pub enum BindSource {
     /// The peer port is not configured, so a free port may be used if the default one is in use.
     Default,
     PeerAddress,
-    /// The node's entry in the peers file. That address may not belong to any local interface.
+    /// The node's entry in the peers file. That address need not belong to a local interface.
     PeersFile,
-    /// `--advertise`, whose address may be on no interface.
+    /// The value of `--advertise`. That address need not belong to a local interface either.
     Advertise,
 }
 

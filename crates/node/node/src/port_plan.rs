@@ -69,8 +69,11 @@ impl<'a> PortPlan<'a> {
         bound.map_err(|error| peer_port_error(cluster, error))
     }
 
-    /// Moves the peer port if it collides with the client port. Nodes whose peer list names the client port look up the new
-    /// peer port through it.
+    /// Moves the peer port, which collides with the client port. Nodes whose peer list names the client port look up
+    /// the new peer port through it.
+    ///
+    /// Fails instead if `--peer-address` has set the peer port, or if only loopback addresses could reach the client
+    /// port for that lookup.
     fn yield_to_clients(&mut self) -> Result {
         let http = &self.node.http;
         let is_loopback = |it: &SocketAddr| it.ip().to_canonical().is_loopback();

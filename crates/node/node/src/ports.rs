@@ -93,8 +93,8 @@ impl HttpPort {
         let http = door_http::waiting_handler(origins, plan.serves_console, waits_for.clone());
         let handler = door_grpc::waiting_handler(waits_for, http);
 
-        // An HTTP or MQTT connection is closed after one request. Only Kafka connections could outlive the wait, so they
-        // are closed when the real doors take over.
+        // An HTTP or MQTT connection is closed after one request. Only Kafka connections could outlive the wait, so
+        // they are closed when the node starts to serve clients.
         let waiting = Arc::new(NotReadyService::new(door_kafka_admin::APIS));
         let answer_on = |port| {
             let transport = plan.transport_options(own.peer_bind);

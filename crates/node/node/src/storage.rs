@@ -70,7 +70,7 @@ pub fn lock(data: &Path) -> Result<Arc<RealDisk>> {
 pub(crate) struct RequiredFiles(Vec<(PathBuf, u64)>);
 
 impl RequiredFiles {
-    /// Notes the files of an open data directory.
+    /// Records the inode of each required file that exists in `data`.
     pub(crate) fn of(data: &Path) -> Self {
         let names = [
             "control.db",
@@ -131,7 +131,7 @@ pub(crate) async fn load_control(plan: &NodePlan, data: &Path) -> Result<LoadedC
     loaded.map_err(StartError::control)
 }
 
-/// Records this boot in `control.db` and then in `hark.db`. Must precede the registration request.
+/// Records the boot id of this process in `control.db` and then in `hark.db`. Must precede the registration request.
 pub(crate) async fn record_boot(plan: &NodePlan, control: &Control) -> Result {
     let claim = control.begin().await;
     let claim = claim.map_err(StartError::control)?;
@@ -169,8 +169,8 @@ impl PendingStore {
         })
     }
 
-    /// Refuses to create an unencrypted store in a cluster that encrypts. The check is needed here too, because a member of
-    /// an earlier release admits any node.
+    /// Refuses to create an unencrypted store in a cluster that encrypts. Members normally refuse such a node when it
+    /// joins, but a member that runs an earlier release does not.
     pub(crate) fn check_encryption(&self, catalog: &Catalog) -> Result {
         match self {
             Self::Deferred(_) if catalog.encrypts() => Err(EncryptionRequired::NoKey.into()),
@@ -258,7 +258,7 @@ fn open(
             Arc::new(store?)
         }
     };
-    // Write the marker last, so that a failed start leaves the directory unchanged.
+    // Write the marker last, so that a failed start does not tie the directory to this engine.
     write_marker(engine, data)?;
     Ok(store)
 }

@@ -251,8 +251,8 @@ impl<'a> Connection<'a> {
         if activity.silence() > silence {
             return Err(format!("nothing was heard for {silence:?}"));
         }
-        // While reads are paused, the caller's pings are not read or answered. So send a keep-alive, unless responses
-        // are queued, which have the same effect.
+        // While reads are paused, the caller's pings are not read or answered. So send a keep-alive, unless the write
+        // queue is congested: its responses already show the caller that this node is alive.
         if activity.is_paused() && !self.outbox.is_congested() {
             self.outbox.push(Frame::Busy);
         }

@@ -1,9 +1,10 @@
 //! Limits unauthenticated connections.
 //!
 //! Anyone who reaches the port can open a connection, and each connection costs memory, so pending handshakes are
-//! limited in total and per source address. At the limit, the oldest connection of the source with the most connections
-//! is evicted. The sources of known nodes are chosen last. A real handshake takes milliseconds, so the oldest
-//! connection is the least likely to come from a node.
+//! limited in total and per source address. At the total limit, the oldest connection of the source with the most
+//! connections is evicted. A source from which a node has authenticated before is chosen last, and is exempt from the
+//! limit per source. A real handshake takes milliseconds, so the oldest connection is the least likely to come from a
+//! node.
 
 use std::cmp::Reverse;
 use std::collections::VecDeque;

@@ -87,7 +87,8 @@ pub(super) fn write_superseded(you: &MemberId, by: &MemberId) -> Vec<u8> {
     Writer::default().u8(SUPERSEDED).put(you).put(by).finish()
 }
 
-/// The codec that foca uses. foca always decodes from a slice, so the first chunk is the whole input.
+/// The codec for the SWIM library `foca`. The library always decodes from a slice, so the first chunk is the whole
+/// input.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct WireCodec;
 

@@ -181,7 +181,8 @@ impl Membership for Gossip {
         });
     }
 
-    /// Drops the report if the task has not started or its queue is full. The next call on the link reports again.
+    /// Drops the report if the task has not started or its queue is full. The next call to that node produces a new
+    /// report.
     fn report_link(&self, node: NodeId, works: bool) {
         if self.is_started() {
             let _ = self.requests.try_send(Request::Link { node, works });

@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 use foca::Identity;
 use model::{BootId, Incarnation, NodeId};
 
-/// The identity of one process of a node. If two identities of a node conflict, the greater one wins, so the field
-/// order defines precedence.
+/// The identity of one process of a node. Of two identities with the same node id, the greater one replaces the other.
+/// `Ord` is derived, so the order of the fields matters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MemberId {
     pub node: NodeId,
-    /// The node's registration number, which increases with every boot.
+    /// The number of times that the catalog has registered this node. It increases with every restart.
     pub incarnation: Incarnation,
     /// The boot id. In comparisons it is only a tie-breaker, because the catalog never assigns an incarnation twice.
     pub boot: BootId,

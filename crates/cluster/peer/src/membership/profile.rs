@@ -12,7 +12,7 @@ const FANOUT: NonZeroUsize = NonZeroUsize::new(3).unwrap();
 const TWO: NonZeroUsize = NonZeroUsize::new(2).unwrap();
 const MESSAGE_BYTES: NonZeroUsize = NonZeroUsize::new(MESSAGE_BYTES_MAX).unwrap();
 
-/// The timing parameters. All nodes of a cluster use the same profile.
+/// The timing parameters. All nodes of a cluster use the same values, except for `failure_grace`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SwimTimings {
     /// The interval between probes. A member that has not acked by the next probe becomes suspected.
@@ -34,7 +34,8 @@ pub struct SwimTimings {
     pub exchange_period: (Duration, Duration),
     /// If a timer fires later than this after its deadline, this process assumes that it was stalled.
     pub lateness: Duration,
-    /// The time for which a failed link stays suspected, unless a message from the node arrives.
+    /// The time for which a node stays marked after a connection to it has failed. A message from the node clears the
+    /// mark earlier.
     pub link_suspicion: Duration,
 }
 

@@ -9,8 +9,11 @@
 //!   its suspicions.
 //! - `latency`: the timeouts for a member grow with its round-trip time.
 //! - `exchange`: periodic anti-entropy with a random node repairs updates that gossip missed.
-//! - `tcp_fallback`: messages are sent as calls where UDP is blocked.
+//! - `tcp_fallback`: messages are sent as RPCs over TCP where UDP is blocked.
 //! - `superseded`: a later process of a node replaces an earlier one, but only once the catalog has registered it.
+//!
+//! A *claim* is a SWIM membership update: it says that a member is alive, suspected or down. The *member list* holds
+//! the nodes that the catalog has registered, and a node in it is *listed*.
 //!
 //! There is no I/O, clock or random source here: each input carries the time, and randomness comes from a seed.
 
@@ -125,11 +128,12 @@ pub struct Swim {
     exchanges: u32,
     outputs: VecDeque<Output>,
     changed: bool,
-    /// Set while handling a message from an unknown member: the sender, and the maximum length of a reply to it.
+    /// The sender of the current message and the maximum length of a reply, if that sender is unknown or down. The
+    /// limit prevents amplification attacks.
     answer_limit: Option<(NodeId, usize)>,
     /// True while handling a message that arrived over TCP.
     is_by_call: bool,
-    /// The response that is being collected while the message of an incoming call is handled.
+    /// Collects the replies to a SWIM message that arrived as a call over TCP, to return them in the call's response.
     reply: Option<Reply>,
     /// The time at which this process last checked whether it was replaced.
     challenged_at: Option<Instant>,
@@ -142,7 +146,7 @@ pub struct Swim {
 struct ListedNode {
     address: Option<SocketAddr>,
     process: (Incarnation, BootId),
-    /// True if gossip has mentioned a later boot of this node that the local catalog does not have yet.
+    /// True if gossip has mentioned a newer process of the listed node, which the local catalog does not have yet.
     is_awaited: bool,
     listed_at: Instant,
     link_suspected: bool,
@@ -271,8 +275,8 @@ impl Swim {
         }
     }
 
-    /// Announces this node to the listed nodes that foca does not know yet. If no member is alive, announces it to any
-    /// listed node.
+    /// Announces this node to one random listed node that foca does not know yet. If no other member is alive,
+    /// announces it to up to three random listed nodes instead.
     fn seek(&mut self, now: Instant) {
         let is_alone = self.engine.num_members() == 0;
         let held: SortedSet<NodeId> = self

@@ -33,8 +33,8 @@ const PING: u64 = 0;
 const TICK_MIN: Duration = Duration::from_millis(1);
 /// The number of round trips added to the timeout of a call. They cover the request, the response and a retransmission.
 const ROUND_TRIPS: u32 = 4;
-/// The time without progress after which queued data counts as stuck. It does not apply if the link is known to be
-/// slow.
+/// The time without progress after which queued data counts as stuck. On a link that is known to be slow, the
+/// connection's silence timeout applies instead.
 const FAST_LINK_GAP_MAX: Duration = Duration::from_secs(2);
 const NOT_IN_USE: &str = "not in use";
 
@@ -45,7 +45,7 @@ pub(crate) struct Connection {
     silence_max: Duration,
     /// True if the connection is silent while idle; see [`Session::keep_alive`].
     is_quiet: bool,
-    /// Closed when the driver ends.
+    /// A channel that closes when the [`Driver`] task ends.
     running: watch::Receiver<()>,
     activity: Arc<Activity>,
     outbox: Outbox,
@@ -207,9 +207,9 @@ impl Connection {
 
     /// Waits until a call has timed out.
     ///
-    /// Completes when a call has timed out. If a backlog on the link may have delayed the call, the timeout restarts
-    /// once the request has certainly arrived. The handler then gets the whole timeout, and a hung handler still times
-    /// out even if the link stays saturated.
+    /// If a slow transfer on this connection may have delayed the call, the timeout restarts once the request has
+    /// certainly arrived. The handler then gets the whole timeout, and a hung handler still times out even if the link
+    /// stays saturated.
     async fn until_overdue(&self, service: Service, started: Instant, deadline: Instant) {
         sleep_until(deadline).await;
         if service == Service::Ping {

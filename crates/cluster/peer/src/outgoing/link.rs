@@ -83,7 +83,8 @@ impl Link {
             .unwrap_or_else(|stopped| Err(unreachable(&self.address, &stopped)))
     }
 
-    /// Returns the open connection if it leads to the `expected` node and both handshake identities are still valid.
+    /// Returns the open connection if it leads to the `expected` node, this node's identity has not changed since the
+    /// handshake, and the peer is still admitted.
     fn usable(&self, expected: Option<NodeId>) -> Option<Arc<Connection>> {
         let connection = self.open_connection()?;
         let admission = &self.shared.admission;

@@ -9,8 +9,8 @@ use super::{Protocol, Reader, Writer};
 /// Layout: storage id, boot id, cluster id (zeros if absent), node id (`u16`, 0 if absent), incarnation (`u64`), the
 /// count of earlier boots (`u8`), and their ids.
 ///
-/// Decoding always yields a cluster id and a node id. Whether they are really present is indicated only by the flags of
-/// the hello message.
+/// Decoding always yields `Some` for the cluster id and the node id. The decoder of the hello message then clears the
+/// ids that its flags mark as absent.
 impl Coded<Protocol> for PeerIdentity {
     fn write(&self, to: &mut Writer) {
         let boots = self.known_boots.iter().take(KNOWN_BOOTS_MAX);

@@ -8,7 +8,8 @@
 //! | 13 | detail | request: the service; failure: 1 not processed, 2 failed; goodbye: the code; progress report: the [`Rate`]; else 0 |
 //! | 14.. | body | request, answer: the payload, or a [`CompressedBody`]; failure, goodbye: the reason in UTF-8; else empty |
 //!
-//! A progress report reuses the frame kind of a cancel frame or a busy frame, so that earlier releases ignore it.
+//! A progress report ([`Frame::Receiving`]) is encoded as a cancel frame if the caller sends it, and as a busy frame if
+//! the server does. Earlier releases therefore ignore it.
 
 use std::num::NonZeroU8;
 
@@ -42,8 +43,8 @@ pub enum Frame {
         call: u64,
         body: Bytes,
     },
-    /// A compressed request if `service` is set, and otherwise a compressed answer. Only sent to nodes of version 16 and
-    /// later.
+    /// A compressed request if `service` is set, and otherwise a compressed answer. Every release that passes the
+    /// handshake can decode it.
     Compressed {
         call: u64,
         service: Option<u8>,

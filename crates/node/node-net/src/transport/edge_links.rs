@@ -42,7 +42,8 @@ impl Links {
         self.0.peers.callback(other).is_some_and(|it| it.is_open)
     }
 
-    /// Returns `None` until the first connection has been opened or has failed.
+    /// Returns the state of the callback connection between this node and `other`, or `None` until the first one has
+    /// been opened or has failed.
     pub(crate) fn presence(&self, other: NodeId) -> Option<LinkState> {
         let callback = self.0.peers.callback(other)?;
         let clock = self.0.clock;

@@ -8,8 +8,10 @@ use peer::{CallError, RejectingSide, RejectionCode};
 use sorted::{SortedMap, SortedSet};
 use tokio::time::Instant;
 
-/// The time after which a rejected peer counts as persistent. A stale copy exits as soon as a voter refuses it. So if a
-/// peer is still running after this time, the cluster has evidently accepted it.
+/// The time for which this node must keep rejecting a peer before [`OutdatedPeers::persistent`] lists that peer.
+///
+/// A process on a stale data directory exits as soon as a voter refuses it. If the peer is still running after this
+/// time, the cluster has accepted it, and this node may be the outdated one.
 const PERSISTENCE: Duration = Duration::from_secs(5);
 
 /// For each peer, the times of the first and the last rejection in an unbroken series of rejections by this node.

@@ -29,8 +29,8 @@ pub(super) enum DuplicateProcess {
 }
 
 impl DuplicateProcess {
-    /// Classifies the process that sent `claim`. `boot` is this process's boot, and `known` is this node's entry in the
-    /// local catalog.
+    /// Classifies the process that presented `claim` in its handshake. `boot` is this process's boot id, and `known` is
+    /// this node's entry in the local catalog.
     pub(super) fn of(claim: &PeerIdentity, boot: BootId, known: Option<&Node>) -> Self {
         if claim.boot == boot {
             return Self::Myself;
@@ -45,8 +45,10 @@ impl DuplicateProcess {
     }
 }
 
-/// Fails if the probe results show that this member must stop. That is the case if the cluster knows a newer copy of
-/// its data directory, if the cluster has removed or replaced it, or if the configured peers belong to another cluster.
+/// Fails if the probe results show that this member must stop.
+///
+/// That is the case if the cluster knows a newer copy of its data directory, if the cluster has removed or replaced it,
+/// if the cluster was recovered without it, or if the configured peers belong to another cluster.
 ///
 /// Each result comes with a flag that is true for a configured peer. Only configured peers count as evidence of another
 /// cluster, because an unrelated node may have taken over a member's old address. An edge node does not stop if another
@@ -89,8 +91,8 @@ pub(super) fn check_accepted<'a>(
     }
 }
 
-/// Returns the addresses of the nodes whose rejections are ignored: they report this node's data directory as outdated,
-/// but may themselves have missed a restore.
+/// Returns the addresses of the nodes whose rejections are ignored. They consider this node's data directory outdated,
+/// but they may be the outdated ones, having missed a restore of the cluster.
 pub(super) fn ignored_refusals(
     control: &Control,
     links: &Links,

@@ -24,14 +24,15 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(15);
 #[derive(Debug, Clone)]
 pub(crate) struct JoinClient {
     pub peers: Peers,
-    /// Translates client addresses to peer addresses. This is done for each call, because new nodes pass addresses to
-    /// each other as they were configured.
+    /// Translates the address of a client port to that of the peer port. This is done for each call, because the
+    /// addresses that new nodes report to each other are not translated.
     pub ports: PeerPorts,
     pub probe_request: ProbeRequest,
     pub registration: Registration,
-    /// Set if the id in `registration` is tentative.
+    /// Set if the id in `registration` comes only from the order of the peers file, so that the members must be asked
+    /// for the real id.
     pub id_request: Option<IdRequest>,
-    /// The only id for which the node's certificate is valid.
+    /// The node id in this node's certificate, if the certificate is valid for exactly one id.
     pub certified_id: Option<NodeId>,
 }
 
@@ -143,8 +144,8 @@ impl JoinClient {
         }
     }
 
-    /// Asks the members for this node's id. Accepts a free id only if no member knows this node, because a member that
-    /// has just joined may not have the names of the other nodes yet.
+    /// Asks `peer` for this node's id. If `peer` does not know this node, asks the other members too before it accepts
+    /// a free id: `peer` may have just joined, and not have the nodes' names yet.
     async fn find_id(
         &self,
         peer: &PeerAddress,

@@ -15,8 +15,8 @@ use super::{Join, PROBE_INTERVAL};
 /// it as a probe of an unknown version, and send an empty response.
 pub(super) const REQUEST: &[u8] = &[3];
 
-/// The name and value of each option. The response encodes these values as big-endian numbers in this order, so add new
-/// options at the end.
+/// The name and value of each command-line option that sets a default for topics. The response encodes these values as
+/// big-endian numbers in this order, so add new options at the end.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct TopicDefaults([(&'static str, u64); 7]);
 

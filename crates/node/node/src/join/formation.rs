@@ -352,7 +352,8 @@ impl ClusterFormation {
         self.peers.insert(address, peer);
     }
 
-    /// Lets `prune_peers` drop the old addresses of a node that now appears at `to`.
+    /// Forgets that the node `who` has probed from other addresses, now that it appears at `to`. `prune_peers` can then
+    /// drop those old addresses.
     fn forget_moved(&mut self, to: &PeerAddress, who: Candidate) {
         let is_there = |peer: &Peer| matches!(&peer.state, PeerState::Unjoined(it) if *it == who);
         for (address, peer) in &mut self.peers {

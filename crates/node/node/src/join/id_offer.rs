@@ -22,7 +22,7 @@ pub(crate) struct IdRequest {
     pub name: String,
     address: String,
     preferred: Option<NodeId>,
-    /// The first and the last id of the node's site.
+    /// The first and the last id that the node may get: the id range of its `--site`.
     site: (NodeId, NodeId),
 }
 

@@ -24,7 +24,8 @@ pub(crate) struct Candidate {
     pub storage: StorageId,
 }
 
-/// Asks a peer for its identity and stage. Layout: `version u8, storage [16], wanted id, address text`.
+/// Asks a peer for its identity, and whether it belongs to a cluster ([`Stage`]). Layout:
+/// `version u8, storage [16], wanted id, address text`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ProbeRequest {
     pub who: Candidate,

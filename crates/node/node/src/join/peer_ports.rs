@@ -14,7 +14,7 @@ use crate::port_plan::is_local;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The latest responses of the configured addresses.
+/// A cache of port lookups: whether each configured address is a peer port or a client port.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct PeerPorts(Arc<Mutex<SortedMap<SocketAddr, PortKind>>>);
 

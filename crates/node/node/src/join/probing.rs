@@ -1,5 +1,5 @@
-//! A member's probe rounds, in which it announces its address, learns its peers' addresses, and detects a duplicate
-//! process.
+//! A member's probe rounds. In each round it calls all known addresses to announce its own address, to learn those of
+//! its peers, and to detect another process with the same data directory.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -69,8 +69,11 @@ impl Join {
         Ok(known)
     }
 
-    /// Lets clients read before this boot is registered. Readers must wait if the local catalog may still accept logins
-    /// that have been revoked, because only the registration brings the catalog up to date.
+    /// Lets clients read before this process is registered, unless the local catalog may have outdated users or rights.
+    ///
+    /// Only the registration brings the catalog up to date. So if there are users and a majority responds, clients wait
+    /// for the registration, up to [`CATCH_UP_TIMEOUT`]. They also wait if the cluster got its first user while this
+    /// node was down.
     async fn admit_readers(&self, members: SortedSet<NodeId>) {
         if self.progress.is_readable() {
             return;
@@ -112,8 +115,10 @@ impl Join {
         tasks::join_all(probes).await
     }
 
-    /// Keeps announcing this node's address while any node is fenced. If both nodes have changed addresses, the fenced
-    /// node has no other way to find this node, and it may need this node's vote to register.
+    /// Keeps announcing this node's address while any hub is fenced (marked as down by the controller).
+    ///
+    /// If both nodes have changed addresses, the fenced hub has no other way to find this node, and it may need this
+    /// node's vote to register.
     pub(crate) async fn announce_to_fenced(&self) {
         let mut catalogs = self.control.watch();
         let is_any_down = |catalog: &Arc<Catalog>| catalog.hubs().any(|node| node.fenced);
@@ -152,9 +157,10 @@ impl Join {
         }
     }
 
-    /// Records a round of responses, none of which rejected this node. If local data may be served, returns the members
-    /// that responded. That requires that the local catalog lists this node, and that no other process has the same
-    /// data directory.
+    /// Records a round of responses that has passed [`check_accepted`].
+    ///
+    /// Returns the members that responded, if local data may be served. That requires that this node has been
+    /// registered before, that the local catalog lists it, and that no other process has the same data directory.
     ///
     /// Fails if another process has the same data directory and is the one that the cluster has registered.
     async fn record_round(

@@ -18,9 +18,10 @@ pub(crate) struct PeerSources {
 }
 
 impl PeerSources {
-    /// Returns true if finding no other node proves that no other node exists. That is false for DNS names, which may
-    /// soon resolve to more nodes. It is true for a discovery service, which shows each node all nodes that registered
-    /// earlier, and says so if its map is incomplete.
+    /// Returns true if this node may found a cluster alone when its sources name no other node.
+    ///
+    /// That is false for DNS names, which may soon resolve to more nodes. It is true for a discovery service, which
+    /// shows each node all nodes that registered earlier, and says so if its map is incomplete.
     pub(crate) fn may_stand_alone(&self) -> bool {
         self.list.iter().all(|address| address.literal().is_some())
     }

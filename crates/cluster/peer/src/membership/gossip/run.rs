@@ -55,7 +55,7 @@ struct GossipTask {
     ended: bool,
 }
 
-/// Incoming `MemberSync` calls that await a response, by ticket.
+/// Incoming `MemberSync` calls that await a response, each with the `ticket` of its [`Input::Asked`].
 #[derive(Default)]
 struct PendingResponses {
     waiting: Vec<(u64, oneshot::Sender<Option<Bytes>>)>,

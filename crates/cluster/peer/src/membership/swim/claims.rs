@@ -1,8 +1,8 @@
-//! Filters gossiped claims, and decides when a suspected member is down.
+//! Filters gossiped claims (SWIM's membership updates), and decides when a suspected member is down.
 //!
 //! A *down* state cannot be refuted, so a *down* claim is accepted in only two cases: the member made the claim itself,
 //! or this node has suspected the member for half the suspicion timeout. Otherwise the claim is downgraded to a
-//! suspicion, and the member is notified.
+//! suspicion, and the member is notified. A claim with an outdated counter is dropped.
 
 use foca::{Member, Message, State};
 use model::{Instant, NodeId};
@@ -17,7 +17,8 @@ const LEFT_VOLUNTARILY: u16 = u16::MAX;
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Suspicion {
     pub(super) id: MemberId,
-    /// The member's counter when it became suspected. A higher counter refutes the suspicion.
+    /// The member's refutation counter (SWIM's incarnation number) when it became suspected. A higher counter refutes
+    /// the suspicion.
     pub(super) counter: u16,
     pub(super) since: Instant,
 }
@@ -63,8 +64,10 @@ impl Swim {
         self.filter_down_claim(now, claim)
     }
 
-    /// Filters a claim about this node. A *down* claim is dropped if it comes from a full state exchange, because it
-    /// would make this process rejoin although its probes may still fail.
+    /// Filters a claim about this node.
+    ///
+    /// A *down* claim makes this process rejoin under a new identity. It is dropped if it comes from a full state
+    /// exchange, because that exchange uses TCP and does not show that probes get through again.
     fn filter_own_claim(
         &mut self,
         now: Instant,

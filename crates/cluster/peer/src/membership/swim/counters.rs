@@ -7,8 +7,8 @@ pub struct SwimCounters {
     pub unlisted: u64,
     /// Messages dropped because they came from another process of this node, or from a replaced process.
     pub superseded: u64,
-    /// Messages and membership updates that were dropped because they name a boot of a node that the local catalog has not
-    /// registered.
+    /// Messages and membership updates that were dropped because they name a process of a node that the local catalog
+    /// has not registered.
     pub unregistered: u64,
     /// Claims that another process has replaced this one.
     pub challenged: u64,

@@ -33,8 +33,8 @@ const SAME: u8 = 3;
 const FULL_STATE: u8 = 4;
 const MESSAGE: u8 = 5;
 const MESSAGES: u8 = 6;
-/// The divisor of the first exchange interval. It is halved after each exchange, so the intervals double until they
-/// reach their normal length.
+/// The first interval between exchanges is the normal interval divided by this number. Each later interval doubles, up
+/// to the normal length.
 const INITIAL_SPEEDUP: u32 = 16;
 /// The size of the shortest claim: a member with an IPv4 address, its counter and its state.
 const CLAIM_BYTES_MIN: usize = 37 + 2 + 1;
@@ -55,8 +55,9 @@ pub(super) enum Body {
 
 impl Swim {
     /// Starts an exchange with a random listed node. The node need not be alive, since TCP may work where UDP does not.
-    /// An isolated node keeps starting exchanges although it ignores the responses, because a removed node learns of
-    /// its removal only from a refused call.
+    ///
+    /// An isolated node ignores the responses, but still makes the calls: if it was removed from the cluster, a refused
+    /// call is its only way to find out.
     pub(super) fn begin_exchange(&mut self, now: Instant) {
         self.exchange_with_random_node();
         // The first intervals are short and double each time, so that a new node converges quickly.

@@ -88,9 +88,11 @@ impl Swim {
         }
     }
 
-    /// Readdresses a message that was sent to an earlier identity of this process to the current identity, so that
-    /// members that rejoin at the same time can find each other. Returns `false` for a stale "you are down" message,
-    /// which must be ignored.
+    /// If a message is addressed to an identity that this process had before it rejoined, readdresses it to the current
+    /// identity.
+    ///
+    /// This lets members that rejoin at the same time find each other. Returns `false` if the message says that the old
+    /// identity is down; the caller must then ignore it.
     fn readdress(&self, header: &mut Header<MemberId>) -> bool {
         let is_earlier_name = header.dst != self.me
             && header.dst.node == self.me.node

@@ -92,14 +92,16 @@ impl Swim {
         }
     }
 
-    /// Sends a ping that is not a probe, so a missing ack raises no suspicion.
+    /// Sends an extra ping outside foca's probe cycle, so a missing ack raises no suspicion.
     pub(super) fn ping(&mut self, now: Instant, to: MemberId, number: u8) {
         self.sent_probes.add(now, to.node, number);
         self.send_message(to, Message::Ping(number), &[]);
     }
 
-    /// Returns whether to send a message that carries only updates. A distant member gets at most one per round trip,
-    /// because further messages would repeat updates that are still in flight.
+    /// Returns whether a gossip message, which carries only membership updates, may be sent to `to` now.
+    ///
+    /// A distant member gets at most one per round trip, because further messages would repeat updates that are still
+    /// in flight.
     pub(super) fn may_gossip(&mut self, now: Instant, to: NodeId) -> bool {
         let Some(ListedNode { latency, .. }) = self.member_list.get_mut(&to) else {
             return false;

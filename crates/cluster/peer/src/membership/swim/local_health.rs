@@ -210,9 +210,10 @@ impl Swim {
         Some(silent.node)
     }
 
-    /// Restarts foca under a new identity, and forgets the members that this node marked as down. The other members are
-    /// kept, because one of them may have died during the isolation, and this may be the only node that still tracks
-    /// it.
+    /// Restarts foca under a new identity, and forgets the members that this node marked as down.
+    ///
+    /// The other members are kept. One of them may have died while this node was isolated, and this node may be the
+    /// only one that still probes it.
     pub(super) fn rejoin(&mut self, now: Instant, heard: MemberId) {
         let renewed = foca::Identity::renew(&self.me).unwrap_or(self.me);
         let config = self.profile.config(self.member_list.len() + 1);

@@ -10,7 +10,8 @@ use crate::membership::MemberId;
 use crate::membership::codec;
 
 impl Swim {
-    /// Returns whether the catalog has registered this boot of another node, or a later one.
+    /// Returns whether the catalog has registered the process `id`, or a later process of the same node. If not, marks
+    /// the node to be contacted once the catalog has a newer registration.
     pub(super) fn is_registered(&mut self, id: &MemberId) -> bool {
         let Some(known) = self.member_list.get_mut(&id.node) else {
             return false;

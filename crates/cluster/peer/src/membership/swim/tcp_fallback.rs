@@ -1,7 +1,8 @@
 //! Sends membership messages over TCP where UDP is blocked.
 //!
-//! An unanswered datagram is sent again as a call over TCP, and the peer's replies come back in the response. Once acks
-//! arrive only over TCP, every message is sent over both transports, so that the node notices when UDP works again.
+//! An unanswered ping or announce is sent again as a call over TCP, and the peer's replies come back in the response.
+//! Once acks arrive only over TCP, every message is sent over both transports, so that the node notices when UDP works
+//! again.
 
 use bytes::Bytes;
 use foca::{Header, Message};
