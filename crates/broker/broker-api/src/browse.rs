@@ -1,4 +1,4 @@
-//! The request and response types of browsing.
+//! The request and response types of browsing: paging through a topic's records, with an optional search.
 
 use std::time::Duration;
 
@@ -33,7 +33,7 @@ pub struct BrowsePage {
     pub records: Vec<BrowsedRecord>,
     /// The cursor of the following page. It stays set while unavailable partitions may have more records.
     pub next: Option<BrowseCursor>,
-    /// The end of the topic, for following it.
+    /// The cursor at the end of the topic. A request with this cursor returns the records published since.
     pub head: BrowseCursor,
     /// The number of records that were scanned for this response, whether they matched or not.
     pub scanned: u64,

@@ -1,7 +1,8 @@
 //! Reads by partition number and offset, for clients that are unaware of a topic's predecessors and successors.
 //!
-//! Such a client sees partition *n* of a topic as a single log, which is the concatenation of partition *n* of each
-//! link in the topic's chain, oldest first. Its offsets increase, and have a gap only where they had to jump.
+//! A topic and its predecessors are the *links* of a *chain*. Such a client sees partition *n* of a topic as a single
+//! log, which is the concatenation of partition *n* of each link, oldest first. Its offsets increase. They skip ahead
+//! only where the end of a link is not known for certain, as after a restore.
 
 use std::time::Duration;
 
@@ -38,7 +39,7 @@ impl From<Option<TopicId>> for ExpectedTopic {
     }
 }
 
-/// A topic's name, or the id of its chain.
+/// A topic's name, or the id of its chain, which is the id of its oldest predecessor.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TopicKey {
     Name(TopicName),
@@ -81,9 +82,9 @@ pub struct ChainReadResult {
     pub next: Offset,
     /// The first retained offset. If that offset is in a predecessor on another node, this is only a lower bound.
     pub start: Offset,
-    /// The high watermark of the partition's last link.
+    /// The partition's high watermark, in the newest link (the topic or a predecessor) that has this partition.
     pub end: Offset,
-    /// The last stable offset of that link.
+    /// The partition's last stable offset, in the same link as `end`.
     pub stable_end: Offset,
 }
 

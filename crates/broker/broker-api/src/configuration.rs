@@ -30,7 +30,8 @@ pub const SEGMENT_AGE: &str = "segment.ms";
 /// The property that preserves the requested minimum ISR size if it is larger than the topic's number of replicas.
 pub const REQUESTED_MIN_ISR: &str = "min.insync.replicas";
 
-/// The property that makes a topic stamp each record with its publisher. It is fixed at creation, and hidden from Kafka clients.
+/// The property that makes a topic stamp each record with its publisher. It is fixed at creation, and hidden from Kafka
+/// clients.
 pub const STAMP: &str = "hark.stamp";
 
 /// Whether a change is made, or only checked.
@@ -53,7 +54,8 @@ pub struct TopicConfiguration {
 #[derive(Debug, Clone)]
 pub struct TopicDefinition {
     pub name: TopicName,
-    /// `None` uses the node's default. A gossip topic has one partition per node, and accepts any count up to that number.
+    /// `None` uses the node's default. A gossip topic has one partition per node, and accepts any count up to that
+    /// number.
     pub partitions: Option<u32>,
     /// `None` uses the node's default.
     pub replication_factor: Option<u16>,

@@ -204,7 +204,8 @@ pub enum PublishError {
     /// The topic has a successor, after a change of its mode or partition count.
     #[error("the topic has just changed its mode; try again")]
     Superseded,
-    /// The disk is full. Other parts of the client's request may be stored, so the message must not claim that nothing was.
+    /// The disk is full. Other parts of the client's request may be stored, so the message must not claim that nothing
+    /// was.
     #[error(
         "the disk is full; free space, or shorten the retention of topics (--retention), and try again"
     )]

@@ -47,8 +47,8 @@ pub struct EdgeReport {
 }
 
 impl NodeHealth {
-    /// Returns true if other nodes must be notified immediately: the condition changed, or the disk usage was measured
-    /// for the first time.
+    /// Returns true if other nodes must be notified immediately: since `reported`, the condition or
+    /// [`Self::is_in_headroom`] has changed, or the disk usage was measured for the first time.
     pub fn is_urgent_after(&self, reported: Self) -> bool {
         self.condition != reported.condition
             || self.is_in_headroom() != reported.is_in_headroom()
@@ -56,8 +56,10 @@ impl NodeHealth {
     }
 
     /// Returns true if the disk counts as full only because its free space has dropped into the
-    /// [headroom](headroom_of). The node then still replicates the internal topics. Returns false for a full disk with
-    /// much more free space than the headroom: the cause must then be a disk quota, which stops all writes.
+    /// [headroom](headroom_of). The node then still replicates the internal topics.
+    ///
+    /// Returns false if less than an eighth of the headroom is left. Also returns false for a full disk with twice the
+    /// headroom or more: the cause must then be a disk quota, which stops all writes.
     pub fn is_in_headroom(&self) -> bool {
         let has_some =
             |it: DiskSpace| (headroom_of(it) / 8..headroom_of(it) * 2).contains(&it.free_bytes);

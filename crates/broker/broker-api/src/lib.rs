@@ -82,7 +82,8 @@ pub use self::transactions::*;
 #[derive(Debug, Clone)]
 pub struct BrokerOptions {
     pub node_name: Option<String>,
-    /// True if this broker supplies the node names for `with_node_names`. At most one broker per process may do so.
+    /// True if this broker supplies the node names that `with_node_names` adds to log lines and errors. At most one
+    /// broker per process may do so.
     pub names_nodes_in_messages: bool,
     pub auto_create_topics: bool,
     pub default_partitions: u32,

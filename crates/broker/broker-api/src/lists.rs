@@ -55,7 +55,8 @@ pub struct GroupPage {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TopicHealth {
     Ok,
-    /// A partition has fewer in-sync replicas than its replication factor, or a gossip topic's assigned replica is down.
+    /// A partition has fewer in-sync replicas than its replication factor, or an assigned replica of a gossip topic is
+    /// down or out of sync, and has no in-sync substitute.
     UnderReplicated,
     /// A partition has no live leader.
     Unavailable,

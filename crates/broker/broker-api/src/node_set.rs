@@ -6,7 +6,8 @@ use std::sync::Arc;
 
 use model::NodeId;
 
-/// The maximum number of ids that are stored inline. They fit into the space that the heap-allocated variant needs anyway.
+/// The maximum number of ids that are stored inline. They fit into the space that the heap-allocated variant needs
+/// anyway.
 const INLINE_MAX: usize = 11;
 
 /// Node ids in ascending order. A set of up to eleven ids needs no allocation.
@@ -34,7 +35,7 @@ impl NodeSet {
         }
     }
 
-    /// Returns the length as the `copies` of a receipt.
+    /// Returns the number of nodes as a `u16`, for the `copies` field of a receipt.
     pub fn copies(&self) -> u16 {
         u16::try_from(self.len()).unwrap_or(u16::MAX)
     }

@@ -16,8 +16,8 @@ pub enum DeletionReason {
 }
 
 impl TopicDescription {
-    /// Returns the reasons for which a change would delete messages that the current settings keep. The description must
-    /// include the extents of the partitions.
+    /// Returns the reasons for which a change would delete messages that the current settings keep. The description
+    /// must include the extents of the partitions.
     pub fn deletions(
         &self,
         change: &Reconfiguration,
@@ -33,7 +33,8 @@ impl TopicDescription {
         let compacts = change.is_compacted == Some(true) && !self.is_compacted;
 
         if change.deletes_consumed.unwrap_or(self.deletes_consumed) {
-            // Once a partition exceeds half of its size limit, consumed messages are deleted before the retention time ends.
+            // Once a partition exceeds half of its size limit, consumed messages are deleted before the retention time
+            // ends.
             let is_short = |max: &u64| extents().any(|it| it.is_none_or(|it| it.bytes > max / 2));
             let is_sooner = before.retention > after.retention
                 || before.retention_bytes != after.retention_bytes

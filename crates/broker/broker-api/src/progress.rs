@@ -55,7 +55,7 @@ pub struct SwitchProgress {
     /// The groups that have yet to commit records from before the change, each with the number of those records if
     /// known. Only the first groups in name order are listed.
     pub groups: Vec<(String, Option<u64>)>,
-    /// The number of such groups.
+    /// The number of groups that have yet to commit such records, including those that `groups` omits.
     pub groups_total: usize,
     /// False if a coordinator did not respond in time, so that groups may be missing.
     pub has_all_groups: bool,

@@ -40,7 +40,8 @@ pub enum Acks {
     None,
     /// Waits for the leader's disk. A failover may lose the records.
     Leader,
-    /// Waits for the disks of all in-sync replicas; in a gossip topic, of all live nodes.
+    /// Waits for the disks of all in-sync replicas. In a gossip topic, waits for the live hubs that store the topic,
+    /// except substitutes for lost replicas and hubs with unhealthy disks.
     All,
     /// The topic's default: the receiving node's disk in a gossip topic, otherwise `All`.
     #[default]

@@ -25,9 +25,10 @@ pub struct LeaseRequest {
     pub wait: Duration,
     /// `None` uses the queue's setting.
     pub lease: Option<Duration>,
-    /// Leases to acknowledge first, in the same write.
+    /// Leases to acknowledge before new messages are leased. Both are persisted in one write.
     pub acks: Vec<String>,
-    /// If true, a take with a short wait may miss records that the queue has not read yet.
+    /// If true, the take does not first wait for the queue to read to the end of its topic. With a short `wait`, it may
+    /// then miss records that are already published.
     pub skips_catch_up: bool,
 }
 
@@ -70,8 +71,11 @@ pub struct NewQueue {
     pub settings: QueueSettingsChange,
 }
 
-/// The part of a [`GroupDescription`](super::GroupDescription) that only queues have. The group's positions are the
-/// queue's cursor, and their lags count the messages that are not open yet.
+/// The part of a [`GroupDescription`](super::GroupDescription) that only queues have. The group's positions show how
+/// far the queue has read its topic.
+///
+/// A message is *open* once the queue has read it, until the queue is done with it. The lags of the positions count the
+/// messages that are not open yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QueueDescription {
     /// `None` before the first take, or if the caller may not describe the topic.
@@ -136,7 +140,7 @@ pub struct QueueMessage {
     pub is_in_failed_topic: bool,
 }
 
-/// The outcome of a redrive, or of discarding failed messages.
+/// The outcome of a redrive, which delivers failed messages again, or of discarding them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RedriveOutcome {
     pub count: u64,

@@ -59,7 +59,8 @@ pub enum DuplicatePolicy {
     Primary,
     /// Delivers every copy. For a lookup by position, and for an index that must be the same on all nodes.
     All,
-    /// Like `All` for a batch with keys, and like `FirstReached` for others. For a reader that drops superseded records itself.
+    /// Acts like `All` for a batch with keys, and like `FirstReached` for other batches. For a reader that itself keeps
+    /// only the newest record of each key.
     AllWithKeys,
 }
 
@@ -69,7 +70,8 @@ pub enum ReadMode {
     /// The node subscribes to the topic, and fetches the records that it lacks.
     #[default]
     Subscribing,
-    /// The read returns only local records and never subscribes. For requests that any web page can trigger.
+    /// The read returns only local records and never subscribes. This is for requests that any web page can make a
+    /// browser send, which must have no side effects.
     Passive,
 }
 
@@ -382,8 +384,10 @@ pub fn truncate_records(
     }
 }
 
-/// Returns the record limit for the next step of a scan that filters records. The first step reads as many records as the reader
-/// has asked for. Later steps grow, so that a long run without a match takes few reads.
+/// Returns the record limit for the next step of a scan that filters records.
+///
+/// The first step reads as many records as the reader has asked for. Later steps grow, so that a long stretch without a
+/// match takes few reads.
 pub fn next_scan_step(records: usize) -> usize {
     const STEP_RECORDS_MAX: usize = 4096;
     const STEP_GROWTH: usize = 4;

@@ -33,7 +33,8 @@ pub struct TopicRoute {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PartitionRoute {
-    /// The node that clients should use. If the leader is across an edge link, this node is reported in its place.
+    /// The node that clients should use. If the leader is another node, and either it or this node is an edge node,
+    /// this node is reported in its place.
     pub leader: Option<NodeId>,
     /// The leader epoch within the current topic. Epochs start over in a successor.
     pub leader_epoch: LeaderEpoch,

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use memory::Pool;
 use model::limits::{FETCH_BYTES_MAX, HTTP_ANSWER_SHARE_MIN};
 
-/// The approximate total size of all concurrent reads.
+/// The bytes that are divided among all concurrent reads.
 const READ_AT_ONCE_BYTES: usize = 4 * FETCH_BYTES_MAX;
 const CROWDED_BELOW_BYTES: usize = FETCH_BYTES_MAX / 4;
 

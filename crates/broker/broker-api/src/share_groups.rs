@@ -29,7 +29,7 @@ pub struct ShareFetch {
     pub group: String,
     pub member: String,
     pub topics: Vec<ShareFetchTopic>,
-    /// The maximum number of messages to take. With 0, the request only reports verdicts on leases. Clamped to
+    /// The maximum number of messages to lease. With 0, the request only reports verdicts on leases. Clamped to
     /// `TAKE_RECORDS_MAX`.
     pub max_records: usize,
     /// A higher record limit, which applies only if it lets the fetch return a whole stored batch. With 0, the fetch
@@ -42,7 +42,7 @@ pub struct ShareFetch {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareFetchTopic {
     pub name: TopicName,
-    /// The partitions to take from.
+    /// The partitions from which to lease messages.
     pub partitions: SortedSet<PartitionIndex>,
     pub answers: Vec<(Verdict, Vec<Lease>)>,
 }
@@ -57,7 +57,7 @@ pub struct ShareFetchOutcome {
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ShareTopicOutcome {
-    /// The leases whose answers had no effect.
+    /// The leases on which the member's verdict had no effect.
     pub refused: SortedSet<Lease>,
     /// The leased records that are not in `batches`.
     pub records: Vec<LeasedRecord>,

@@ -11,7 +11,7 @@ use crate::environment::Liveness;
 pub struct ClusterStats {
     /// The nodes that responded, sorted by id.
     pub nodes: Vec<NodeStats>,
-    /// The other nodes, each with the reason.
+    /// The hubs that did not respond, each with the reason. Edge nodes are not asked.
     pub unavailable: Vec<(NodeId, String)>,
 }
 
@@ -53,14 +53,14 @@ pub enum MetricScope {
 /// The metrics of one sampling interval.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct MetricSample {
-    /// The end of the step.
+    /// The end of the sampling interval.
     pub time: Timestamp,
     pub figures: MetricValues,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MetricValues {
-    /// The records published and delivered during the step, and a node's disk usage in thousandths.
+    /// The records published and delivered during the interval, and a node's disk usage in thousandths.
     Traffic {
         published: Traffic,
         delivered: Traffic,

@@ -17,8 +17,8 @@ pub struct NodeStatus {
     pub topics: usize,
     pub partitions: PartitionCounts,
     pub groups: usize,
-    /// The step that the registration of this boot is waiting for, as text that completes "waiting for …". `None` once
-    /// registered.
+    /// The step that the node's registration with the cluster after its start is waiting for, as text that completes
+    /// "waiting for …". `None` once registered.
     pub waits_for: Option<String>,
     /// The reason why an edge node has messages that it cannot send, after its cluster was restored.
     pub stranded: Option<String>,

@@ -108,10 +108,10 @@ pub struct TopicDescription {
     pub is_signed: bool,
     pub deletes_consumed: bool,
     pub stamps_publisher: bool,
-    /// The MQTT names that the topic claims.
+    /// The MQTT filter that selects the names whose messages go to this topic.
     pub mqtt_filter: Option<Filter>,
-    /// The number of replicas that the settings ask for, capped by the nodes that can hold one. In gossip mode these are
-    /// the assigned replicas, which store the topic even without a subscription.
+    /// The number of replicas that the settings ask for, capped by the nodes that can hold one. In gossip mode these
+    /// are the assigned replicas, which store the topic even without a subscription.
     pub homes: usize,
     pub partitions: Vec<PartitionDescription>,
     /// The topic's predecessors, oldest first. Filled in only if the other nodes were queried.
@@ -169,6 +169,6 @@ pub struct PartitionExtent {
     pub start: Offset,
     /// One past the last durable record.
     pub end: Offset,
-    /// The size on disk; approximate if records are sealed.
+    /// The size on disk; approximate if the node encrypts its records.
     pub bytes: u64,
 }

@@ -16,7 +16,7 @@ pub enum Isolation {
     /// Returns only committed records. The read ends before the oldest open transaction.
     #[default]
     Committed,
-    /// Also those of open and aborted transactions.
+    /// Also returns the records of open and aborted transactions.
     Uncommitted,
 }
 
@@ -33,7 +33,8 @@ pub struct Watermarks {
 pub struct TransactionContext {
     pub id: TransactionalId,
     pub producer: Producer,
-    /// True if the write adds its partition or group to the transaction (KIP-890). Otherwise the client must have done so.
+    /// True if the write adds its partition or group to the transaction (KIP-890). Otherwise the client must have done
+    /// so.
     pub enrols: bool,
 }
 
@@ -86,7 +87,7 @@ pub struct TransactMessage {
     pub record: Record,
 }
 
-/// The messages that a transaction has processed.
+/// The input messages that a transaction has processed, and that it commits or acknowledges.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TransactInput {
     /// Moves a group's commit to `cursor`, provided that the group's next unprocessed message is the first one after

@@ -34,7 +34,8 @@ const PROPOSE_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct DataDirectory(PathBuf);
 
 impl DataDirectory {
-    /// Returns the directory, and whether it is a copy. One without a marker counts as an original. Blocks.
+    /// Returns the directory, and whether it is a copy. A directory without the `MARKER` file counts as an original,
+    /// and gets that file. Blocks on the disk.
     pub fn open(path: &Path) -> (Self, bool) {
         let directory = Self(path.to_owned());
         let recorded = files::durable::read_unless_empty(&path.join(MARKER))
@@ -57,7 +58,9 @@ impl DataDirectory {
         Some(format!("{}\n", created.as_nanos()))
     }
 
-    /// Blocks. A full disk must not stop the node, so a failure is only logged, and the next start tries again.
+    /// Writes the creation time of `hark.db` to the [`MARKER`] file. Blocks on the disk.
+    ///
+    /// A full disk must not stop the node, so a failure is only logged, and the next start tries again.
     fn mark_original(&self) {
         let write =
             |birth: String| files::durable::replace(&self.0.join(MARKER), birth.as_bytes(), 0o600);
@@ -69,7 +72,8 @@ impl DataDirectory {
 }
 
 impl Backups {
-    /// Settles whether a copied directory was moved or restored, and then lets the node acknowledge writes.
+    /// If the data directory is a copy, finds out whether it was only moved or the whole cluster was rolled back. Then
+    /// lets the node acknowledge writes.
     pub async fn check_copy(self: Arc<Self>) {
         if self.is_current() {
             return;
@@ -90,7 +94,8 @@ impl Backups {
         !registration.is_copy_unchecked.load(Ordering::SeqCst)
     }
 
-    /// Marks the cluster as rolled back, unless a voter confirms the present history. Returns false if it must be tried again.
+    /// Marks the cluster as rolled back, unless this is an edge node or another voter's data is known to be current.
+    /// Returns false if the call must be retried.
     async fn settle(&self) -> bool {
         if !self.node.cluster.is_edge() && !self.is_confirmed().await {
             let node = self.node.id();
@@ -129,7 +134,7 @@ impl Backups {
         true
     }
 
-    /// Returns true if another voter has the present history.
+    /// Returns true if another voter reports that its data directory is current, and not a rolled-back copy.
     async fn is_confirmed(&self) -> bool {
         for _ in 0..ROUNDS {
             let nodes = self.node.cluster.overview().nodes.into_iter();

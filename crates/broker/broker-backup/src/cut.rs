@@ -1,8 +1,9 @@
 //! Takes a consistent cut for a backup: the backup includes exactly the transactions that were committed at one moment,
 //! across all logs.
 //!
-//! The backup client pauses commits, reads the groups, and then requests the cut, which ends the pause. It then reads
-//! the logs past any open transactions, and omits the batches that the cut excludes.
+//! A *cut* lists the offset range and the open transactions of each log. The backup client pauses the commits of
+//! transactions, reads the groups, and then requests the cut, which ends the pause. It then reads the logs past any
+//! open transactions, and omits the batches that the cut excludes.
 
 use archive::{CommitPause, LogCut, Response};
 use broker_api::error::BackupError;
@@ -38,14 +39,15 @@ impl Backups {
             .resume_commits(&self.node.catalog(), pause.id)
             .await;
         let cuts = cuts?;
-        // A new coordinator knows nothing of the pause.
+        // Discard the cut if a transaction coordinator has changed meanwhile. The new one knows nothing of the pause,
+        // and may have committed transactions.
         self.topics.refresh().await?;
         let has_moved =
             Transactions::coordinator_epochs(&self.node.catalog()) != Some(pause.epochs);
         Ok(Response::Cut((has_lasted && !has_moved).then_some(cuts)))
     }
 
-    /// Asks the leaders of these logs.
+    /// Asks the leaders of these logs for their cuts.
     async fn cuts_of(&self, logs: Vec<PartitionId>) -> Result<Vec<LogCut>, BackupError> {
         let mut by_leader = SortedMap::<NodeId, Vec<_>>::new();
         for log in logs {

@@ -7,14 +7,14 @@
 //! ```
 //!
 //! A backup reads in the order shown above. This ensures that no saved commit lies beyond the saved records, and that
-//! no delayed message is missed because it moves from the list to the log during the backup. `cut.rs` keeps
+//! no delayed message is missed because it becomes due and moves into its topic during the backup. `cut.rs` keeps
 //! transactions atomic. `copies.rs` handles the other kind of restore, from copied data directories.
 //!
 //! `broker-transactions/pause.rs` pauses commits until `cut.rs` has noted the open transactions. A restore creates
 //! hidden topics in `broker-topics/restore.rs`, and fills them at the original offsets. An edge node that has outlived
 //! its hubs sets its data aside (`node/former.rs`), and `broker/former.rs` uploads what the backup lacks. After a
-//! rollback or a recovery the edge node keeps its data, and `broker/former/lost.rs` uploads it. See
-//! `docs/decisions/2026-12-30-backups.md`.
+//! rollback or a recovery the edge node keeps its data in place, and `broker/former/lost.rs` uploads what the hubs have
+//! lost. See `docs/decisions/2026-12-30-backups.md`.
 
 mod copies;
 mod cut;
@@ -181,8 +181,8 @@ impl Backups {
         topic.ok_or(TopicError::Unavailable(Outage::TopicNotOpen))
     }
 
-    /// Refreshes the catalog if there is a majority. Otherwise does nothing: a run that began without a majority
-    /// reports that itself.
+    /// Refreshes the catalog if there is a majority. Otherwise does nothing, because `hark backup` itself reports that
+    /// it has run without a majority.
     async fn refresh(&self) -> Result<(), TopicError> {
         if self.node.cluster.has_majority() {
             self.topics.refresh().await

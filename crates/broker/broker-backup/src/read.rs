@@ -77,7 +77,7 @@ impl Backups {
         })
     }
 
-    /// Answers the `hark backup` of release 0.3.0.
+    /// Describes a topic in the older response format, which `hark backup` of release 0.3.0 expects.
     pub(crate) async fn describe_topic(
         &self,
         name: &TopicName,
@@ -150,7 +150,8 @@ impl Backups {
         }
     }
 
-    /// Returns the partitions whose leader has not answered, with the cause.
+    /// Fills `logs` with the offset ranges that the leaders report. With `is_past_open`, the ranges extend past open
+    /// transactions. Returns the partitions whose leader has not answered, with the cause.
     async fn measure_partitions(
         &self,
         topic: &Topic,
@@ -246,8 +247,8 @@ impl Backups {
             until_committed(replica, end).await?;
         }
         let bounds = Vec::from_iter(replicas.iter().map(|it| it.start()..it.end()));
-        // Without a cut, a backup ends before the oldest open transaction. Most transactions end soon, so wait briefly
-        // for them.
+        // Without a consistent cut (see `cut.rs`), a backup ends before the oldest open transaction. Most transactions
+        // end soon, so wait briefly for them.
         let until = Instant::now() + TRANSACTION_WAIT;
         for (replica, bounds) in replicas.iter().zip(&bounds) {
             let _ = timeout_at(until, replica.until(|| replica.stable_end() >= bounds.end)).await;
@@ -403,7 +404,8 @@ pub(crate) async fn until_committed(replica: &Replica, end: Offset) -> Result<()
         .ok_or(FetchError::LeaderUnavailable(Outage::FollowersSilent))
 }
 
-/// Drops the duplicates that a group would skip.
+/// Strips the batches' signatures, and drops each retried batch whose primary copy is in another origin log, as a
+/// group's read would.
 fn visible(topic: &Arc<Topic>, read: &ReadLogRequest, mut batches: Vec<Batch>) -> Vec<Batch> {
     batches.retain(|batch| {
         let at = (read.log.index, batch.header().base_offset);

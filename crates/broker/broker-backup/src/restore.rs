@@ -35,8 +35,8 @@ impl Backups {
         let next = replica.next_offset();
         if next >= append.from {
             let batches = continuation(next, append.batches, append.until)?;
-            // If the batches include gaps, the log needs its transaction table, because that table also counts the
-            // offsets in gaps.
+            // A gap batch stands for a range of offsets without records. The log's transaction table also counts those
+            // offsets, so create the table before the first gap is appended.
             if batches.iter().any(|it| CompactedRange::read(it).is_some()) {
                 self.topics.note_transactions(&replica).await?;
             }
@@ -52,7 +52,7 @@ impl Backups {
             }
         }
 
-        // An earlier attempt of this call may still be in flight.
+        // Also wait for the batches that an earlier attempt of this call appended, which may not be committed yet.
         until_committed(&replica, next).await?;
         self.trim(&replica, append.start.min(replica.end())).await?;
         Ok(replica.end())
@@ -91,7 +91,8 @@ impl Backups {
         topics: Vec<TopicId>,
         access: SavedAccess,
     ) -> Result<Response, BackupError> {
-        // Restore the confinements first, so that an edge node that has already joined receives no credentials of other users.
+        // Restore the confinements first, so that an edge node that has already joined receives no credentials of other
+        // users.
         self.restore_confinements(access.confinements).await?;
 
         let catalog = self.node.catalog();
@@ -168,7 +169,8 @@ impl Backups {
         Ok(Response::Finished(kept))
     }
 
-    /// A node that is confined already keeps its confinement.
+    /// Restores the limits on the topics and users of edge nodes. A node that is confined already keeps its
+    /// confinement.
     async fn restore_confinements(&self, saved: Vec<SavedConfinement>) -> Result<(), BackupError> {
         let mut catalog = Catalog::clone(&self.node.catalog());
         let mut commands = Vec::new();

@@ -32,7 +32,7 @@ pub enum Request {
     },
     /// Asks whether the receiver's data directory is known to be current, and not a rolled-back copy.
     IsCurrent,
-    /// Like `Bounds`, past open transactions, which it lists.
+    /// Like `Bounds`, but the bounds extend past open transactions, and the response lists those transactions.
     Cuts(Vec<PartitionId>),
 }
 
@@ -166,7 +166,7 @@ impl Backups {
         }
     }
 
-    /// Returns `None` if the node does not answer.
+    /// Asks a node whether its data directory is known to be current. Returns `None` if the node does not answer.
     pub(crate) async fn is_current_at(&self, node: NodeId) -> Option<bool> {
         match self.request(node, Request::IsCurrent, Duration::ZERO).await {
             Ok(Response::IsCurrent(is_current)) => Some(is_current),

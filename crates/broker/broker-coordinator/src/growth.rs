@@ -1,4 +1,6 @@
 //! Decides when a coordinator's log has grown enough to be rewritten.
+//!
+//! A *rewrite* appends the coordinator's whole current state, and then deletes all older records.
 
 use std::time::Duration;
 
@@ -13,9 +15,9 @@ pub struct LogGrowth(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// The size of the log; during a rewrite, only that of the new part.
+    /// The size of the log. During a rewrite, only the bytes appended since the rewrite began.
     bytes: u64,
-    /// The size of the old part during a rewrite.
+    /// During a rewrite, the size of the older records that it will delete.
     old_bytes: u64,
     /// The size right after the last rewrite, when all records were live.
     live_bytes: u64,

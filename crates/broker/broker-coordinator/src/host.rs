@@ -21,24 +21,25 @@ use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::{StateLog, StateTopic};
 
-/// The pseudo partition index of a local coordinator, which depends on no other node.
+/// The pseudo partition index of the coordinator of a node's unreplicated local log, which depends on no other node.
 pub const LOCAL_PARTITION: PartitionIndex = PartitionIndex(u32::MAX);
 
 /// The pause before a log is replayed again after a failure.
 const RELOAD_INTERVAL: Duration = Duration::from_millis(500);
-/// The maximum time for which the first coordinator to start on a node waits for the node's other coordinators to
+/// The period after a node's first coordinator has started in which requests wait for the node's other coordinators to
 /// start.
 const START_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The state of one log, in memory.
+/// The in-memory state that results from one [`StateLog`], and that answers the requests for that log's keys.
 pub trait Coordinator: Debug + Send + Sync + 'static {
     /// Returns false once the coordinator has stopped, or its log is no longer [current](StateLog::is_current).
     fn is_current(&self) -> bool;
 
-    /// Rejects further requests, fails the pending ones, and ends the driver task. Idempotent.
+    /// Rejects further requests, fails the pending ones, and ends the coordinator's [`CoordinatorTask`]. Idempotent.
     fn stop(&self);
 
-    /// Handles the loss of leadership. The driver task must end, but may first wait for the outcomes of its writes.
+    /// Handles the loss of leadership. The [`CoordinatorTask`] must end, but may first wait for the outcomes of its
+    /// writes.
     fn depose(&self) {
         self.stop();
     }

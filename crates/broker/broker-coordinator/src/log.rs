@@ -94,7 +94,7 @@ impl StateLog {
         }
     }
 
-    /// Returns `None` for the local log.
+    /// Returns the replica that stores the log, or `None` for the local log.
     pub fn replica(&self) -> Option<&Replica> {
         self.leader.as_ref().map(|(replica, _)| &**replica)
     }
@@ -110,7 +110,8 @@ impl StateLog {
         self.leader.as_ref().map(|(_, epoch)| *epoch)
     }
 
-    /// Returns true if no other node has become the leader. If the log has other replicas, asks the cluster to confirm this.
+    /// Returns true if no other node has become the leader. If the log has other replicas, asks the cluster to confirm
+    /// this.
     pub async fn is_confirmed(&self) -> bool {
         match &self.leader {
             Some((replica, epoch)) if replica.is_replicated() => {
@@ -182,8 +183,8 @@ impl StateLog {
         }
     }
 
-    /// Appends a batch. If `at` is given, the append is refused unless the batch would start at that offset. A local log
-    /// requires `at`. `memory` is dropped after the local write.
+    /// Appends a batch. If `at` is given, the append is refused unless the batch would start at that offset. A local
+    /// log requires `at`. `memory` is dropped after the local write.
     pub fn append(
         &self,
         batch: Batch,

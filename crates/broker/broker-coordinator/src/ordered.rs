@@ -58,7 +58,7 @@ enum WritePurpose {
 #[derive(Debug)]
 pub struct LogValue {
     pub value: Vec<u8>,
-    /// The tenant named in a header of the record.
+    /// The user to whom the record's state is charged. The name is stored in a header of the record.
     pub tenant: Tenant,
     /// A header with additional data, which older releases ignore.
     pub header: Option<Header>,

@@ -58,8 +58,8 @@ impl Failover {
         self.wait_after(Instant::now(), node)
     }
 
-    /// Like [`Self::wait`], for a long poll. The poll is retried if its last attempt `started` within the failover
-    /// period, even if that period has ended since.
+    /// Like [`Self::wait`], for a long poll. The poll is retried if `started`, the start of its last attempt, lies
+    /// within the failover period, even if that period has ended since.
     pub fn wait_after(self, started: Instant, node: &Node) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             let may_repeat = started < self.until && !node.is_closed();

@@ -83,7 +83,8 @@ impl StateTopic {
         })
     }
 
-    /// Returns true if `key` may have a coordinator that this node cannot learn of, because it is cut off from the majority.
+    /// Returns true if `key` may have a coordinator that this node cannot learn of, because it is cut off from the
+    /// majority.
     pub fn is_cut_off(&self, node: &Node, key: &[u8]) -> bool {
         self.partition_of(&node.catalog(), key)
             .is_some_and(|index| {
@@ -93,9 +94,10 @@ impl StateTopic {
             })
     }
 
-    /// If this node is cut off from the majority, returns a random in-sync replica of the partition of `key`. Any of
-    /// those replicas may have become the coordinator. The choice is random because a client keeps asking this node
-    /// until it is directed to a working coordinator.
+    /// If this node is cut off from the majority, returns a random in-sync replica of the partition of `key`.
+    ///
+    /// Any of those replicas may have become the coordinator. A client keeps asking this node until it is directed to a
+    /// working coordinator, so a random choice eventually finds the right one.
     pub fn guess_coordinator(&self, node: &Node, key: &[u8]) -> Option<NodeId> {
         let catalog = node.catalog();
         let state = self.state_of(&catalog, key)?;
@@ -139,8 +141,8 @@ impl StateTopic {
         }
     }
 
-    /// Creates the local log unless it exists. Requires the cluster to be at `version`. Without a majority, it is enough
-    /// that all nodes have announced that version.
+    /// Creates the local log unless it exists. Requires the cluster to be at `version`. Without a majority, it is
+    /// enough that all nodes have announced that version.
     pub async fn ensure_local_log(
         &self,
         node: &Node,

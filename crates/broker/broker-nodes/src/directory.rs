@@ -39,7 +39,7 @@ pub struct NodeDirectory {
     write_lock: tokio::sync::Mutex<()>,
     peers: Mutex<HashMap<NodeId, Peer>>,
     changed: Notify,
-    /// Counts the deliveries of profiles that have ended.
+    /// Advances whenever an attempt to send profiles to another node ends, successfully or not.
     deliveries: RevisionCounter,
     listeners: Listeners,
 }
@@ -193,8 +193,10 @@ fn names_in<'a>(
     SortedMap::from_iter(profiles.filter_map(|it| Some((it.node, it.name.clone()?))))
 }
 
-/// Returns this node's profile at startup: the stored one, updated with the configured name and with the `awaited`
-/// table, which an earlier release may have changed.
+/// Returns this node's profile at startup: the stored one, updated with the configured name and with `awaited`.
+///
+/// `awaited` is the table in `hark.db` of subscriptions that wait for their topic or node. An earlier release may have
+/// changed that table without updating the profile.
 fn profile_at_startup(
     stored: &NodeProfile,
     name: Option<String>,

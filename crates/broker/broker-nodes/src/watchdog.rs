@@ -1,7 +1,7 @@
 //! Monitors the space and speed of the disk, [`clocks`] and node [`failures`].
 //!
-//! Each node reports its health to all other nodes periodically, and at once when the condition of its disk changes.
-//! The response carries the receiver's health, so one request per pair of nodes is enough.
+//! Each node reports its health to all other hubs periodically, and at once when the condition of its disk changes. The
+//! response carries the receiver's health, so one request per pair of nodes is enough.
 
 pub mod clocks;
 mod disk_events;
@@ -34,8 +34,10 @@ use self::slow_disk::SlowDiskDetector;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The time that a controller with a slow disk gets to transfer its partitions, before it hands over the controller
-/// role. The partitions must go first: the node cannot persist its vote, so it can no longer take part in Raft once the
-/// next election starts.
+/// role.
+///
+/// The partitions must go first: the node cannot persist its vote, so it can no longer take part in Raft once the next
+/// election starts.
 const HAND_OVER_DELAY: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// Added to the report interval for each node, to limit the total traffic in a large cluster.
@@ -53,7 +55,8 @@ pub struct Watchdog {
     disk: Mutex<Option<DiskSpace>>,
     /// The last exchange of health reports with each other node.
     others: Mutex<HashMap<NodeId, HealthExchange>>,
-    /// The silent nodes for which a task is waiting until the rest of the failure timeout has passed.
+    /// The nodes that missed a ping, and that a task will report as failed if they stay silent for the rest of the
+    /// failure timeout.
     stalled: Mutex<SortedSet<NodeId>>,
     pub clocks: ClockSkewMonitor,
 }
@@ -160,8 +163,8 @@ impl Watchdog {
         self.node.set_sick_nodes(sick.collect());
     }
 
-    /// Returns whether more than half of the other live hubs can take over the work of `slow`. Otherwise the work would only move
-    /// between slow nodes.
+    /// Returns whether more than half of the other live hubs can take over the work of `slow`. Otherwise the work would
+    /// only move between slow nodes.
     pub fn can_be_relieved(&self, slow: NodeId) -> bool {
         let catalog = self.node.catalog();
         let others = catalog
@@ -260,7 +263,7 @@ impl Watchdog {
             .filter(|node| node.id != self.node.id() && !self.node.cluster.is_down(node.id));
 
         // Report to an edge node only when this hub's condition has changed. The edge node needs nothing else to choose
-        // its parents.
+        // the hubs with which it exchanges records.
         let is_outdated = |edge: &&Arc<catalog::Node>| {
             let reported = others.get(&edge.id).map(|it| it.reported.condition);
             reported.unwrap_or(StoreCondition::Ok) != mine.condition

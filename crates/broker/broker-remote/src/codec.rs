@@ -22,8 +22,8 @@ pub struct RpcFormat;
 impl Format for RpcFormat {
     const NAME: &str = "the broker's protocol";
     const STRING_BYTES_MAX: usize = 16 * 1024;
-    /// The maximum number of items in a list, which is more than any message needs. A decoded item can take forty times as much
-    /// memory as its encoding.
+    /// The maximum number of items in a list, which is more than any message needs. A decoded item can take forty times
+    /// as much memory as its encoding.
     const LIST_MAX: usize = 1 << 20;
     const SORTED_SETS: bool = true;
 }

@@ -55,7 +55,7 @@ impl RpcClient {
         to: NodeId,
         request: &dyn ErasedRequest,
     ) -> RpcError {
-        // Appends and replication fetches watch their leader themselves.
+        // Never end appends and replication fetches here, because their callers watch the leader themselves.
         if !request.is_repeatable()
             && !matches!(request.destination(), Destination::Coordinator(..))
         {
@@ -101,7 +101,7 @@ impl RpcClient {
         match request.destination() {
             Destination::Node => None,
             Destination::Leader(topic, partitions) => Some((topic, partitions)),
-            // The pseudo partition of a fallback coordinator is not in the catalog.
+            // A fallback coordinator has a pseudo partition, which is not in the catalog and so has no leader to watch.
             Destination::Coordinator(topic, led) => {
                 let catalog = self.cluster.catalog();
                 let index = led.index;

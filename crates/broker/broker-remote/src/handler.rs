@@ -19,7 +19,8 @@ use super::message::{Rejection, RpcRequest};
 pub trait RpcHandler: Send + Sync {
     type Request: RpcRequest;
 
-    /// Decides whether an edge node may make a request. Match without a wildcard, so that a new message needs a decision.
+    /// Decides whether an edge node may make a request. Implementations must match without a wildcard, so that a new
+    /// kind of request does not compile until it is allowed or refused.
     fn check_edge(&self, edge: EdgeRights<'_>, request: &Self::Request) -> Result<(), EdgeRefusal>;
 
     /// Returns the response that denies a request permanently, if the request has one. A [`Rejection`] is not suitable

@@ -5,12 +5,12 @@
 //! only encode and decode. The rest of the code works on bytes, so that it is compiled only once.
 //!
 //! A node that is not the leader, or does not know yet that it is, rejects a request without side effects. The caller
-//! then refreshes its catalog and retries once ([`leaders`]). A request lost on a broken link is resent if it is
+//! then refreshes its catalog and retries once ([`leaders`]). A request lost on a broken connection is resent if it is
 //! repeatable. A node that is known to be down is not called, and calls to a node that fails end early ([`failover`]).
 //!
-//! If a link is cut, a third node relays the call (`peer/relay.rs`). On the other node, `broker/rpc.rs` picks the
-//! service by the request's tag, so a new service needs a line in its `ROUTES`. Tests require unused tags, and a golden
-//! sample of each variant.
+//! If two nodes cannot reach each other directly, a third node relays the call (`peer/relay.rs`). On the other node,
+//! `broker/rpc.rs` picks the service by the request's tag, so a new service needs a line in its `ROUTES`. Tests check
+//! that no two services share a request tag, and that each variant has a golden sample.
 
 pub mod codec;
 mod failover;
@@ -132,7 +132,8 @@ impl RpcClient {
         }
     }
 
-    /// Logs the refusal of an edge node's request, at most once a minute. Returns the reason if a retry cannot succeed.
+    /// Logs the refusal of an edge node's request, at most once a minute. Returns the error to send back if the refusal
+    /// is permanent, and `None` if a retry may succeed.
     pub fn refuse_edge(&self, edge: NodeId, why: &EdgeRefusal) -> Option<PermissionError> {
         // Do not log a node that is not a known edge node. It is most often a hub that has just joined.
         if !self.cluster.catalog().is_edge(edge) {

@@ -11,7 +11,7 @@
 //! A response consists of the version, a tag byte and the variant's fields. Each service lists its tags and fields in
 //! its `rpc` module, and [`codec`](super::codec) encodes the shared field types. Each request tag belongs to exactly
 //! one service. Services may use the same response tags, because a response is decoded by the service that sent the
-//! request. The exception is the tags of a [`Rejection`].
+//! request. No service may use the tags of a [`Rejection`] for its own responses.
 //!
 //! The receiver checks that it leads the requested partitions in the caller's leader epoch. If not, it first catches up
 //! to the caller's catalog revision, so that it finds a topic that was just created. A caller whose catalog is stale
@@ -63,8 +63,8 @@ pub trait RpcRequest: Coded<RpcFormat> + Debug + Send + Sync {
         false
     }
 
-    /// Returns true if the request already holds more memory than its response needs. No memory is then reserved for the
-    /// response.
+    /// Returns true if the request already holds more memory than its response needs. No memory is then reserved for
+    /// the response.
     fn covers_response(&self) -> bool {
         false
     }
@@ -86,7 +86,7 @@ pub enum Destination {
     Node,
     /// The leader of these partitions of a user topic.
     Leader(TopicId, Vec<PartitionEpoch>),
-    /// The leader of this partition of a state topic.
+    /// The leader of this partition of an internal topic, such as `__groups`, that holds the state of coordinators.
     Coordinator(TopicId, PartitionEpoch),
 }
 

@@ -17,7 +17,7 @@ impl RpcClient {
         REPORT_TIMEOUT + self.cluster.failure_grace()
     }
 
-    /// Sends a request that fails after `limit`, whatever happens to its link.
+    /// Sends a request that fails after `limit`, even if its connection is slow or it is resent.
     pub async fn request_report<R: RpcRequest>(
         &self,
         node: NodeId,

@@ -26,13 +26,14 @@ pub const VERSION_OF_GUARDS: u8 = 11;
 pub const VERSION_OF_KAFKA: u8 = 13;
 /// Adds queues, message ids and scheduled messages.
 pub const VERSION_OF_QUEUES: u8 = 14;
-/// Adds restores, and jumps of the offset in leader mode.
+/// Adds restores, and lets the offsets of a leader-mode partition skip ahead.
 pub const VERSION_OF_BACKUPS: u8 = 16;
 /// Lets users name topics that begin with two underscores.
 pub const VERSION_OF_UNDERSCORES: u8 = 17;
 /// Adds retention by consumption, and emptying gossip topics.
 pub const VERSION_OF_CONSUMPTION: u8 = 17;
-/// Adds parked messages and chosen copies to the records of queues.
+/// Adds two things to the state of queues: parked messages, which are stored only as a range of offsets, and
+/// dead-letter copies that were chosen individually for a redrive or discard.
 pub const VERSION_OF_PARKING: u8 = 17;
 pub const VERSION_OF_TRANSACTIONS: u8 = 18;
 /// Adds members that reconcile their assignment in heartbeats (KIP-848).
@@ -41,9 +42,10 @@ pub const VERSION_OF_RECONCILING: u8 = 19;
 pub const VERSION_OF_SHARE_GROUPS: u8 = 19;
 /// Adds MQTT: sessions, rules for MQTT names, and topics that claim such names.
 pub const VERSION_OF_MQTT: u8 = catalog::VERSION_OF_MQTT;
-/// Adds the requests that name the reader of a group's patterns, and uploads of lost records. Using them does not raise
-/// the cluster version.
+/// Adds the requests that name the user whose rights decide which topics a group's patterns match. Using them does not
+/// raise the cluster version.
 pub const VERSION_OF_DURABLE_SUBSCRIPTIONS: u8 = 21;
+/// Adds uploads of the records that the hubs have lost. Using them does not raise the cluster version.
 pub const VERSION_OF_UPLOADS: u8 = 21;
 /// Adds the requests that carry the address and the last disconnect of an MQTT connection. Using them does not raise
 /// the cluster version.

@@ -54,7 +54,8 @@ pub(crate) struct Admin {
     pub(crate) trimmer: Arc<crate::trimming::Trimmer>,
     pub(crate) connections: OnceLock<Box<dyn ClientConnections>>,
     pub(crate) history: history::History,
-    /// The status of the upload of a former cluster's messages. `None` once the upload is complete.
+    /// The status text while this edge node uploads messages that its cluster has lost (see `former.rs`). `None` if no
+    /// upload is running.
     pub(crate) former_upload: parking_lot::Mutex<Option<String>>,
     pub(crate) started: (Timestamp, model::Instant),
 }
@@ -119,7 +120,8 @@ impl Admin {
         let last = last.map_or_else(|| Arc::clone(&topic), |(predecessor, _)| predecessor);
         let has_origin_logs =
             !last.needs_leaders() || earlier.iter().any(|(it, _)| !it.needs_leaders());
-        // Start with the topic that holds the offset, so that an offset out of range fails before anything is deleted.
+        // Start with the topic or predecessor that holds the offset, so that an offset out of range fails before
+        // anything is deleted.
         let remaining = self.delete_records_of(&last, index, before).await?;
         for (predecessor, end) in earlier {
             Box::pin(self.delete_records_of(&predecessor, index, end)).await?;
@@ -171,7 +173,7 @@ impl Admin {
                 end,
             });
         }
-        // An open transaction must stay whole.
+        // Stop at the last stable offset, so that no part of an open transaction is deleted.
         let before = before.min(replica.stable_end());
         // Snapshot the producer state first, because a restart cannot rebuild it from deleted records. Continue even if
         // that fails: a full disk may reject the snapshot, and the deletion is needed to free space.

@@ -31,7 +31,7 @@ pub struct Broker {
 
 impl Broker {
     /// Opens `hark.db` in `data`, applies the locally known catalog, restores the groups and starts the background
-    /// tasks. [`bind`](crate::bind) must have recorded this boot first.
+    /// tasks. [`bind`](crate::bind) must have recorded this process's boot id in `hark.db` first.
     #[inline]
     pub fn open(
         data: &Path,
@@ -62,14 +62,18 @@ impl Broker {
         })
     }
 
-    /// Uploads the messages that this edge node has from a lost cluster, and that the restored cluster lacks. Waits for the hubs
-    /// and the restore without a timeout. Fails only if the former data cannot be read.
+    /// Uploads the messages that this edge node kept from its former cluster, and that are missing from the backup from
+    /// which the current cluster was restored.
+    ///
+    /// Waits without a timeout for the hubs and for the restore to finish. Fails only if the former data cannot be
+    /// read.
     #[inline]
     pub fn upload_former(&self, former: FormerClusterData) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(self.services.upload_former(former))
     }
 
-    /// Uploads the gossip messages that this edge node has and its hubs have lost. Waits for the hubs without a timeout.
+    /// Uploads the gossip messages that this edge node has and its hubs have lost. Waits for the hubs without a
+    /// timeout.
     #[inline]
     pub fn upload_lost(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.services.upload_lost())
@@ -181,14 +185,15 @@ impl Broker {
             .get_or_init(|| Box::new(source));
     }
 
-    /// Sets the HTTP client for the keys of issuers. Returns the task that fetches them regularly, and never ends.
+    /// Sets the HTTP client that fetches the public keys of JWT issuers. Returns the task that fetches the keys
+    /// regularly, which never ends.
     #[inline]
     pub fn follow_issuers(&self, fetcher: impl KeyFetcher + 'static) -> BoxFuture<'static, ()> {
         Arc::clone(&self.services.access).follow_issuers(Box::new(fetcher))
     }
 
-    /// Sets the advertised `host:port` of each extra client port, which other nodes fetch once. Call it once, even if the
-    /// node has no such port.
+    /// Sets the advertised `host:port` of each extra client port, which other nodes fetch once. Call it once, even if
+    /// the node has no such port.
     pub fn advertise_listeners(&self, addresses: Vec<Option<String>>) {
         self.services.directory.advertise_listeners(addresses);
     }

@@ -3,8 +3,8 @@
 //! The services are a private field in [`gate`], and only `authorize` returns them, so an operation that forgets the
 //! check does not compile. `authorize_change` also returns the permit that services need to change the catalog.
 //!
-//! Rare operations of administrators are `#[inline]`, which leaves the compilation of their futures to the calling crate.
-//! Their callers are the `door-*-admin` crates, which release builds do not optimise.
+//! Rarely used administrative operations are `#[inline]`, so that their futures are compiled in the calling crate. This
+//! shortens release builds, which do not optimise those callers, the `door-*-admin` crates.
 
 mod access;
 mod audit;

@@ -3,8 +3,8 @@
 //! Every node frees the resources that it holds or coordinates. It does so as soon as it sees a deletion, before a new
 //! user can get the same name. It also regularly compares the users that hold resources with the catalog. That
 //! comparison finds deletions that the node has missed, and resources that it has taken over from another coordinator.
-//! If a new user has the name by then, the coordinators replay their logs, whose records identify the
-//! [account](broker_partitions::node::accounts).
+//! If a new user has the name by then, names no longer tell the two apart. The coordinators then replay their logs,
+//! whose records identify the [account](broker_partitions::node::accounts) that wrote them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,8 +45,8 @@ impl Services {
     async fn check_holders(&self) {
         loop {
             let mut users = self.unknown_holders(&self.node.catalog());
-            // Confirm with an up-to-date catalog, because this node may not know a new user yet. Wait for a running restore too,
-            // because it adds the sessions before their users.
+            // Confirm with an up-to-date catalog, because this node may not know a new user yet. Free nothing during a
+            // restore, because it adds MQTT sessions before their users.
             if !users.is_empty()
                 && let Ok(catalog) = self.node.cluster.fresh().await
                 && catalog
@@ -62,8 +62,8 @@ impl Services {
 
     /// Returns the users that are not in the catalog, but still hold resources that can be freed.
     ///
-    /// Resources that outlive their user, such as the memory of retained names, must not count. A session that is not counted
-    /// here ends with its connection.
+    /// Resources that outlive their user, such as the memory of retained MQTT messages, must not count. An MQTT session
+    /// that is not counted here ends with its connection.
     fn unknown_holders(&self, catalog: &Catalog) -> SortedSet<String> {
         let mut tenants = self.node.tenants.all();
         let members = self.groups.holders();

@@ -1,8 +1,10 @@
-//! Uploads the messages of a lost cluster that an edge node still has, if the restored cluster lacks them.
+//! Uploads an edge node's messages from its *former* cluster: one that was lost, and then restored from a backup under
+//! new ids. Only the messages that the backup lacks are uploaded.
 //!
-//! A restore keeps the creation times, partitions and offsets of a topic's links, so these show the offset at which the
-//! backup ends in each origin log. The node uploads the rest of every log that it has, including the logs of the lost
-//! hubs. `lost.rs` does the same in a cluster that has kept its ids.
+//! A restore turns each saved topic into a predecessor with the same creation time, partitions and offsets. The
+//! creation time identifies the predecessor, and its final offsets show where the backup ends in each origin log. The
+//! node uploads the rest of every log that it has, including the logs of the lost hubs. `lost.rs` does the same in a
+//! cluster that has kept its ids.
 
 mod lost;
 
@@ -55,7 +57,8 @@ struct FormerTopic {
 }
 
 impl Services {
-    /// Returns once all is uploaded, or if the former data cannot be read.
+    /// Uploads the former cluster's messages, retrying until all are uploaded. Fails only if the former data cannot be
+    /// read.
     pub(crate) async fn upload_former(&self, former: FormerClusterData) -> Result<(), String> {
         *self.admin.former_upload.lock() = Some(NOT_UPLOADED.to_owned());
 
@@ -77,8 +80,8 @@ impl Services {
             }
 
             for topic in std::mem::take(&mut topics) {
-                // The links of one topic are uploaded in order, so postpone this link if the upload of an earlier one
-                // has failed.
+                // A topic and its predecessors are uploaded oldest first, so postpone this one if the upload of an
+                // older one has failed.
                 if topics.iter().any(|it| it.name == topic.name) {
                     topics.push(topic);
                 } else if let Err(error) = self.upload_topic(&former, &topic).await {
@@ -118,7 +121,8 @@ impl Services {
         tracing::info!("the messages from before the restore are uploaded");
     }
 
-    /// Returns the topic of this name. Creates a missing one only after a restore, which would otherwise find the name taken.
+    /// Returns the topic of this name. Creates a missing topic only once a restore has finished, because the restore
+    /// would otherwise find the name taken.
     async fn restored_topic(&self, name: &TopicName) -> Result<Arc<Topic>, TopicError> {
         self.topics.refresh().await?;
         let catalog = self.node.catalog();
@@ -165,7 +169,7 @@ impl Services {
         self.upload_ranges(ranges, own, &target).await
     }
 
-    /// Returns the logs that are not empty.
+    /// Returns the full offset range of each of these logs, and omits the empty logs.
     async fn whole_logs(
         &self,
         store: &Arc<dyn Store>,
@@ -186,7 +190,8 @@ impl Services {
         Ok(ranges)
     }
 
-    /// `own` is the index of the log that this node has written itself.
+    /// Publishes the records of `ranges` in `target`. `own` is the index of the origin log that this node has written
+    /// itself.
     async fn upload_ranges(
         &self,
         ranges: Vec<StoredRange>,
@@ -198,7 +203,7 @@ impl Services {
             return Ok(());
         }
         if target.needs_leaders() && ranges.iter().any(|it| own != Some(it.log.index)) {
-            // Other sites would upload the same messages, and a topic in leader mode would not detect the duplicates.
+            // Other edge nodes may upload the same logs, and a topic in leader mode would not detect the duplicates.
             return Err(
                 "it is in leader mode; change it to gossip mode, at least for the upload".into(),
             );
@@ -221,8 +226,10 @@ impl Services {
 }
 
 impl FormerClusterData {
-    /// Returns `None` for a topic in leader mode. A topic that the catalog does not know counts as a gossip topic: it is a
-    /// provisional one, unless the catalog was erased.
+    /// Returns `None` for a topic in leader mode.
+    ///
+    /// A topic that the former catalog does not know counts as a gossip topic. Unless that catalog was erased, such a
+    /// topic is provisional: a gossip topic that was created without a majority.
     fn gossip_topic(&self, row: &TopicRow) -> Option<FormerTopic> {
         let known = self.catalog.topic_by_id(row.id);
         let name = known.map_or_else(|| row.name.clone(), |it| self.catalog.public_name(it));
@@ -236,7 +243,8 @@ impl FormerClusterData {
     }
 }
 
-/// Returns the user topics in the order of their creation, without the `copies` of partitions in leader mode.
+/// Returns the rows of the user topics in the order of their creation. Removes `copies` from their held partitions,
+/// because those are local copies of leader-mode predecessors, and not origin logs.
 fn origin_logs<'a>(
     rows: impl Iterator<Item = &'a TopicRow>,
     copies: &SortedSet<PartitionId>,

@@ -1,20 +1,20 @@
 //! The in-process API that every door calls.
 //!
-//! A door translates its protocol into calls of a [`Client`], and makes no decisions of its own. The API's types have no
-//! serialization. `services.rs` wires up the services behind the API, which are the crates beside this one.
+//! A door translates its protocol into calls of a [`Client`], and makes no decisions of its own. The API's types have
+//! no serialization. `services.rs` wires up the services behind the API, which are the crates beside this one.
 //!
-//! Blocking work on the store and on `hark.db` runs off the async workers. Futures may be dropped at any point: accepted
-//! writes still complete, and reserved resources are released.
+//! Blocking work on the store and on `hark.db` runs off the async workers. Futures may be dropped at any point:
+//! accepted writes still complete, and reserved resources are released.
 //!
 //! Start with [`Broker`] for the life cycle, and [`Client`] for the operations.
 //!
 //! A change of the catalog goes through `environment::Cluster::propose` to the Raft leader, and is applied on every
 //! node once a majority has synced it. Then `reconcile.rs` creates this node's replicas. `predecessors` copies and
-//! compacts the links before a change of a topic, and `admin/history.rs` samples the node's counters and groups. Other
-//! nodes enter through `rpc.rs`.
+//! compacts a topic's records from before a change of its mode or partitions, and `admin/history.rs` samples the node's
+//! counters and groups. Other nodes enter through `rpc.rs`.
 //!
 //! # Services
-//! Each may use those above it. See `docs/decisions/2026-12-25-services.md`.
+//! Each crate may use those above it in the table. See `docs/decisions/2026-12-25-services.md`.
 //!
 //! | crate | job |
 //! |---|---|

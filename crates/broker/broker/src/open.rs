@@ -134,12 +134,14 @@ impl Restorer {
         }
     }
 
-    /// Checks that the boot which [`bind`](crate::bind) recorded in `hark.db` is the registered one, and returns its
-    /// id. While registration is pending, only the storage id is compared, and [`RegistrationState`] checks the boot id
+    /// Checks that the boot id which [`bind`](crate::bind) recorded in `hark.db` is the one in the catalog, and returns
+    /// it. A boot id identifies one start of the node.
+    ///
+    /// While registration is pending, only the storage id is compared, and [`RegistrationState`] checks the boot id
     /// before any write. Also rejects a newly created `hark.db` beside a store with records.
     fn check_owner(&self, owner: &DatabaseOwner) -> Result<BootId, OpenError> {
-        // Check this before reading the catalog. If the node is not waiting, the catalog that is read afterwards is
-        // then certain to list this boot.
+        // Ask whether registration is pending before reading the catalog. If it is not pending, the catalog that is
+        // read afterwards is certain to list this boot id.
         let is_waiting = self.cluster.waits_for().is_some();
         let catalog = self.cluster.catalog();
         let is_mine = |boot| {

@@ -158,7 +158,8 @@ impl Reconciler {
             }
         }
         for id in due.iter().filter(|id| catalog.is_deleted(**id)) {
-            // The logs of a provisional topic stay until `adoption` has merged them.
+            // A provisional topic, which was created without a majority, counts as deleted if another topic has taken
+            // its name. Its logs stay until `TopicAdopter` has merged them into that topic.
             let is_done = !inventory.rows.contains_key(id)
                 || !self.node.provisional.contains(*id) && self.drop_topic(*id, inventory).await;
             if is_done {
@@ -171,7 +172,7 @@ impl Reconciler {
 
     /// Unregisters a topic, so that requests no longer find it.
     fn close_topic(&self, topic: &Arc<Topic>, is_deleted: bool) {
-        // The messages of a provisional topic are merged into the topic that has taken its name.
+        // The messages of a provisional topic are not discarded, but merged into the topic that has taken its name.
         let is_discarded = is_deleted && !self.node.provisional.contains(topic.id);
         if let Some(topic) = topic.as_gossip().filter(|_| is_discarded) {
             self.gossip.on_topic_deleted(&topic);
@@ -339,7 +340,7 @@ impl Reconciler {
         opened
     }
 
-    /// Gives a restored topic its name.
+    /// Makes a topic that was hidden during its restore visible under its name.
     fn reveal(&self, topic: &Arc<Topic>) {
         self.topics.insert(topic, false);
         self.topics.expected.notify(&topic.name);
@@ -387,7 +388,8 @@ impl Reconciler {
         held.into_iter().filter(is_missing).collect()
     }
 
-    /// Grows each gossip topic to one partition per node slot.
+    /// Grows each gossip topic to one partition per slot. Each node that joins gets a new slot, which is the index of
+    /// its origin log.
     fn add_slots(&self, inventory: &mut StoreInventory) {
         let slots = self.node.catalog().slots();
         if std::mem::replace(&mut inventory.slots, slots) == slots {

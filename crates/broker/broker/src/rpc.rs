@@ -45,7 +45,7 @@ static ROUTES_BY_TAG: LazyLock<Vec<Option<&dyn Route>>> = LazyLock::new(|| {
 #[derive(Debug, Clone)]
 pub struct RpcDispatcher(pub(crate) Arc<Services>);
 
-/// An [`RpcHandler`] without its types.
+/// A type-erased [`RpcHandler`], so that all services fit in one table.
 trait Route: Sync {
     fn has_tag(&self, tag: u8) -> bool;
 
@@ -87,7 +87,8 @@ impl RpcDispatcher {
 }
 
 impl Services {
-    /// Returns the encoded response, and whether the request's memory covers it.
+    /// Returns the encoded response, and true if it needs no memory reservation because its request already holds
+    /// enough.
     async fn answer(
         &self,
         from: NodeId,

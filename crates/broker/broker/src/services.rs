@@ -249,7 +249,8 @@ impl Services {
         tasks.spawn(&self.admin, Admin::record_history);
     }
 
-    /// Starts the other tasks, which are compiled in the caller's crate, and so not optimised.
+    /// Starts the tasks that are not on hot paths. `#[inline]` moves their compilation to the calling crate, which is
+    /// not optimised.
     #[inline]
     fn start_rare_tasks(self: &Arc<Self>, tasks: &Tasks, switching: &Arc<TopicSwitcher>) {
         tasks.spawn(&self.remote, RpcClient::watch_suspects);

@@ -29,7 +29,8 @@ use tasks::join_all;
 use tokio::time::{Instant, sleep, timeout};
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// The interval while a partition is close to its size limit, so that publishers keep pace with the readers.
+/// The interval while a partition is over half of its size limit, so that publishers get the space of finished records
+/// before the partition is full.
 const URGENT_INTERVAL: Duration = Duration::from_millis(100);
 /// The pause after a pass is at least this many times its duration, up to [`PAUSE_MAX`].
 const PAUSE_FACTOR: u32 = 10;
@@ -54,7 +55,8 @@ struct TopicsToTrim {
     revision: u64,
     consumed: Vec<TopicId>,
     emptied: Vec<TopicId>,
-    /// The time of each topic's last record deletion, and whether this node has applied it to its copies of predecessors.
+    /// The time of each topic's last record deletion, and whether this node has applied it to its copies of
+    /// predecessors.
     deletions: SortedMap<TopicId, (Option<Timestamp>, bool)>,
 }
 
@@ -83,7 +85,7 @@ impl Trimmer {
         }
     }
 
-    /// Runs one pass. Returns true if a partition was close to its size limit.
+    /// Runs one pass. Returns true if a partition with records to delete was over half of its size limit.
     async fn trim(&self, watched: &mut TopicsToTrim) -> bool {
         let catalog = self.node.catalog();
         if std::mem::replace(&mut watched.revision, catalog.revision()) != catalog.revision() {
@@ -118,7 +120,7 @@ impl Trimmer {
 
         self.delete(cuts).await;
         if is_disk_full {
-            // Reclaims the small segments too.
+            // Run the retention pass as well, which also reclaims small segments.
             self.retention.retain().await;
         }
         is_urgent
@@ -130,7 +132,7 @@ impl Trimmer {
         let logs = self.replicas_of(topic).into_iter();
         let logs = logs.filter(|it| it.is_origin_log());
         let cuts = logs.filter_map(|it| cut(it, &before));
-        // Records above a final offset are late, and have yet to move to the successor.
+        // Keep the records above a predecessor's final offset. They have yet to be republished in the successor.
         let within_link = |(replica, before): Cut| {
             let limit = catalog.span(replica.id).limit();
             (replica, before.min(limit))
@@ -202,7 +204,8 @@ impl Trimmer {
                         self.kept_from(&topic, &replica)
                     };
 
-                    // No other node needs these records any more, so they must not be counted as discarded.
+                    // No other node needs these records any more. Mark them as replicated, so that deleting them does
+                    // not count as discarding unsent messages.
                     self.gossip.note_replicated(replica.id, before.min(kept));
                     cuts.push((replica, before.min(kept)));
                 }
@@ -286,7 +289,7 @@ impl Trimmer {
     }
 }
 
-/// Returns true if a replica is close to its topic's size limit.
+/// Returns true if a replica is short of space: it is over half of its topic's size limit.
 fn is_short(topic: &Topic, replica: &Replica) -> bool {
     let limit = topic.effective().retention_bytes;
     limit.is_some_and(|max| replica.bytes() > max / 2)

@@ -56,8 +56,8 @@ pub trait Cluster: fmt::Debug + Send + Sync + 'static {
         Duration::ZERO
     }
 
-    /// Returns the time by which the configured failure timeout exceeds its default. Other timeouts that give up on a silent
-    /// node are extended by this time.
+    /// Returns the time by which the configured failure timeout exceeds its default. Other timeouts that give up on a
+    /// silent node are extended by this time.
     fn failure_grace(&self) -> Duration {
         Duration::ZERO
     }
@@ -105,7 +105,7 @@ pub trait Cluster: fmt::Debug + Send + Sync + 'static {
         let _ = node;
         LinkSpeed::UNLIMITED
     }
-    /// Returns true if a slow transfer on the direct link to a node has just made progress.
+    /// Returns true if a slow transfer on the direct connection to a node has just made progress.
     fn is_transferring(&self, node: NodeId) -> bool {
         let _ = node;
         false
@@ -120,8 +120,8 @@ pub trait Cluster: fmt::Debug + Send + Sync + 'static {
     fn stranded(&self) -> Option<String> {
         None
     }
-    /// Returns the step that the registration of this boot is waiting for, as text that completes "waiting for …".
-    /// Nothing may be acknowledged until this returns `None`.
+    /// Returns the step that this node's registration with the cluster after its start is waiting for, as text that
+    /// completes "waiting for …". Nothing may be acknowledged until this returns `None`.
     fn waits_for(&self) -> Option<String> {
         None
     }

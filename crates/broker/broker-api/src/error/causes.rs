@@ -178,12 +178,14 @@ impl StoreFailure {
     }
 }
 
-/// The reason why the cluster has not registered this boot of the node. The message continues "waiting for …".
+/// The reason why the cluster has not registered the node since its process started. The message continues "waiting for
+/// …".
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum RegistrationBlocker {
     #[error("this node, whose place another process has taken")]
     Replaced,
-    /// The pending step, as text from [`Cluster::waits_for`](crate::environment::Cluster::waits_for) or from another node.
+    /// The pending step, as text from [`Cluster::waits_for`](crate::environment::Cluster::waits_for) or from another
+    /// node.
     #[error("{0}")]
     Reported(Box<str>),
 }

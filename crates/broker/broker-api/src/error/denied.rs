@@ -6,7 +6,8 @@ use login::{Denial, Operation, Resource, operation_name};
 use model::TopicName;
 use thiserror::Error;
 
-/// The number of queues that the records of one publish may name as their source. Each may cost a call to a coordinator.
+/// The maximum number of queues that the `hark-failed-*` headers of one publish may name. Checking each queue may cost
+/// a call to its coordinator.
 pub const COPY_SOURCES_MAX: usize = 256;
 
 /// A request that the client may not make. Nothing was changed.

@@ -109,7 +109,7 @@ pub enum OpenError {
     Corrupt(Corruption),
 }
 
-/// The reason why `hark.db` does not belong to this boot of this node.
+/// The reason why `hark.db` does not match the node that is starting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum DatabaseMismatch {
     #[error(

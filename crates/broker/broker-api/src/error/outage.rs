@@ -132,7 +132,7 @@ pub enum Outage {
     TransactionsLoading,
     #[error("this node has not learned yet which node is the coordinator")]
     CoordinatorUnknown,
-    /// A fallback coordinator is no longer needed.
+    /// A fallback coordinator has stopped serving the group, because the regular coordinator is reachable again.
     #[error("the group's own coordinator can be reached again")]
     CoordinatorRestored,
     #[error(

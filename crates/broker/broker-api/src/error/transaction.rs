@@ -35,7 +35,8 @@ impl From<AccessDenied> for TransactionError {
     }
 }
 
-/// The failure of a request that runs a whole transaction. Except with `OutcomeUnknown`, nothing of it has taken effect.
+/// The failure of a request that runs a whole transaction. Except with `OutcomeUnknown`, nothing of it has taken
+/// effect.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum TransactError {
     #[error(transparent)]

@@ -2,7 +2,7 @@
 //! other by their position in the list.
 //!
 //! The addresses cannot change while a node runs, and clients are sent only to live nodes. So the addresses are not
-//! stored. A node that has extra ports asks each other node for them once per incarnation.
+//! stored. A node that has extra ports asks each other hub for them, and again whenever that hub has restarted.
 
 use std::collections::HashMap;
 use std::sync::Arc;

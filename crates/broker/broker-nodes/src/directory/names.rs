@@ -114,7 +114,7 @@ impl NodeNames {
         Ok(nodes.first().copied())
     }
 
-    /// Returns the error that lists the nodes.
+    /// Returns the error for a `text` that matches no node. The error lists the cluster's nodes.
     pub fn unknown(&self, text: &str) -> NodeNameError {
         let name = text.chars().take(QUOTED_CHARS_MAX).collect();
         let nodes = self.catalog.nodes().map(|node| node.id);

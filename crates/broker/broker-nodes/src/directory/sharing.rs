@@ -1,8 +1,9 @@
 //! Sends profiles to the other nodes.
 //!
-//! A node sends its own profile to every node. It also relays all profiles to its two successors in the ring of live
-//! hubs, which is how a new node learns the profiles of nodes that are down. Finally, it sends each node's profile back
-//! to that node, in case the node has lost its disk. Nothing is sent while nothing changes.
+//! A node sends its own profile to every node. A hub also relays all profiles to the edge nodes, and to the next two
+//! live hubs in id order, wrapping around. That is how a new node learns the profiles of nodes that are down. Finally,
+//! a node sends each node's profile back to that node, in case the node has lost its disk. Nothing is sent while
+//! nothing changes.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -118,7 +119,8 @@ impl NodeDirectory {
                 };
             }
 
-            // Edge nodes relay nothing, and learn of each other only from the hubs.
+            // Edge nodes do not relay profiles to hubs. They learn of each other only from the hubs, so they are sent
+            // all profiles.
             let is_successor =
                 node.is_edge() || successors < RELAY_SUCCESSORS && !self.node.cluster.is_edge();
             successors += usize::from(!node.is_edge());

@@ -1,5 +1,6 @@
-//! Compares the nodes' wall clocks, so that a wrong clock is reported and cannot make records expire early. See
-//! [`ClockVotes`].
+//! Compares the nodes' wall clocks, so that a wrong clock is reported and cannot make records expire early.
+//!
+//! The *cluster time* is the median of the compared clocks. See [`ClockVotes`].
 
 mod jumps;
 mod votes;
@@ -201,7 +202,8 @@ impl Watchdog {
             (_, 0) => tracing::info!(
                 "the clock of this machine agrees with those of the other nodes again"
             ),
-            // Do not warn again unless the skew has doubled: small changes come from drift or latency.
+            // Do not warn again unless the skew has doubled or changed its sign: small changes come from drift or
+            // latency.
             (logged_skew, ahead)
                 if logged_skew.signum() == ahead.signum()
                     && logged_skew.abs() > ahead.abs() / 2 =>

@@ -3,10 +3,10 @@
 //! A leader or follower suspects a node when a connection breaks or a request is overdue. If nothing listens on the
 //! node's port, its process has exited; otherwise the node is pinged. A failure is reported to the controller, which
 //! verifies it and fences the node, so that its partitions get new leaders. If the controller itself has failed, all
-//! nodes are notified, so that they elect a new controller first.
+//! hubs are notified, so that they elect a new controller first.
 //!
-//! A longer configured failure timeout delays only the reporting of a silent node. So the setting that counts is the
-//! one on the reporting node.
+//! A longer configured failure timeout delays the report of a silent node, but neither the report of an exited process
+//! nor the verification. So only the timeout that is configured on the reporting node matters.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -42,7 +42,7 @@ enum Failure {
 impl Watchdog {
     /// Checks a suspected node, and has it fenced if it has failed.
     pub async fn check_alive(self: &Arc<Self>, node: NodeId) {
-        // Ignore a failure on an edge node's link. It does not show that the node at either end has failed.
+        // Ignore a broken connection to or from an edge node. It does not show that the node at either end has failed.
         let is_edge_link = self.node.is_edge_link(node);
         let Some(incarnation) = self.unfenced(node).filter(|_| !is_edge_link) else {
             return;

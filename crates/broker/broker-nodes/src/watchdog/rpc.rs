@@ -12,14 +12,15 @@ use model::{Incarnation, NodeId, Timestamp};
 
 use super::Watchdog;
 
-/// A node that takes longer is skipped.
+/// The timeout of a health report to another node.
 pub(super) const HEALTH_TIMEOUT: Duration = Duration::from_secs(1);
 /// The timeout of a query for another node's time. A slower response would be too imprecise to use.
 pub const TIME_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub enum Request {
-    /// Reports to the controller that a node's process has exited.
+    /// Reports that a node's process has exited, or does not answer pings. Sent to the controller, or to all unfenced
+    /// hubs if no working controller is known.
     NodeExited {
         node: NodeId,
         incarnation: Incarnation,

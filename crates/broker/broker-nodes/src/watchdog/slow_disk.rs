@@ -5,7 +5,8 @@ use std::time::Duration;
 use broker_partitions::writes::WriteProgress;
 use model::Instant;
 
-/// The time for which writes may be pending without one finishing, in addition to the failure grace.
+/// The time for which writes may be pending without one finishing. A failure timeout above its default extends this
+/// time by the difference.
 const STALL_MAX: Duration = Duration::from_secs(2);
 /// The rate at which time with progress reduces the accumulated stall time. Short stalls therefore add up only if they
 /// last more than twice as long as the progress between them.
@@ -13,8 +14,10 @@ const RELIEF: u32 = 2;
 /// The most that one check adds to the stall time. A longer gap between checks means that the process itself did not
 /// run.
 const STEP_MAX: Duration = Duration::from_millis(500);
-/// The initial hold: the time for which a disk still counts as slow after a stall has ended. It doubles with each new
-/// stall, because a node that has given up its work writes little, which makes its disk look better than it is.
+/// The initial hold: the time for which a disk still counts as slow after a stall has ended.
+///
+/// It doubles with each new stall, because a node that has given up its work writes little, which makes its disk look
+/// better than it is.
 const HOLD_MIN: Duration = Duration::from_secs(10);
 const HOLD_MAX: Duration = Duration::from_secs(160);
 

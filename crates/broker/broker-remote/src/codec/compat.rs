@@ -1,7 +1,7 @@
 //! The encoding of error causes, which all releases send as text.
 //!
-//! A cause is encoded as its message. Decoding recognises the texts that a receiver acts on, and keeps any other text as
-//! `Reported`. This is the only place that inspects the text of an error.
+//! A cause is encoded as its message. Decoding recognises the texts that a receiver acts on, and keeps any other text
+//! as `Reported`. This is the only place that inspects the text of an error.
 
 use broker_api::error::{
     InvalidSetting, LimitExceeded, LoginError, Outage, PermissionError, RegistrationBlocker,

@@ -111,8 +111,8 @@ impl Admin {
         let is_opening =
             |it: &Partition| it.replica().is_none() && it.agreed().is_led_by(self.node.id());
         if topic.known_partitions().any(is_opening) {
-            // Apply the catalog first, as remote leaders do before they respond. If that fails, the partition is
-            // reported as not responding.
+            // This node leads a partition whose replica it has not opened yet. Wait until it has applied the catalog,
+            // as a remote leader does before it responds. If that fails, the partition is reported as not responding.
             let revision = self.node.catalog().revision();
             let _ = self.topics.catch_up(revision, Destination::Node).await;
         }
@@ -148,8 +148,8 @@ impl Admin {
 
         let described = logs.into_iter().map(|log| {
             let leader = origin_of(&catalog, log.index);
-            // A drained node gives up its origin log, so only an active writer counts as a replica. An edge node that
-            // is offline does not count as a missing replica.
+            // The node that writes the log counts as a replica only while it is active, because a drained node gives up
+            // its origin log. An edge node that is offline does not count as a missing replica.
             let writer = leader
                 .and_then(|id| catalog.node(id))
                 .filter(|it| it.state == catalog::NodeState::Active);

@@ -59,7 +59,8 @@ impl Admin {
         Ok(emptied)
     }
 
-    /// Asks all nodes to apply a deletion now. Nodes that do not respond apply it when they see it in the catalog.
+    /// Applies a deletion of records on this node, and asks the live hubs to apply it now. Edge nodes, and hubs that do
+    /// not respond, apply it when they see it in the catalog.
     pub(super) async fn trim_everywhere(&self, topic: &Topic) {
         self.note_deletion(topic).await;
         let id = topic.id;
@@ -70,7 +71,8 @@ impl Admin {
         join_all(hubs.map(|node| rpc::trim_emptied(&self.remote, node, revision, id))).await;
     }
 
-    /// Records the time of a deletion in the catalog. The records are gone either way, so a failure is only logged.
+    /// Records the time of a deletion in the catalog, so that backups can tell it from expiry. The records are gone
+    /// either way, so a failure is only logged.
     pub(super) async fn note_deletion(&self, topic: &Topic) {
         let now = self.node.time().as_millis().to_string();
         let noted = self
@@ -129,8 +131,8 @@ impl Admin {
         for (logs, _) in join_all(asked).await.into_iter().flatten() {
             raise(&mut ends, logs.iter().map(|it| (it.index, it.extent.end)));
         }
-        // Late messages above the final offset move to the successor, where the same offsets refer to other records. So
-        // do not delete beyond the final offset.
+        // This is a predecessor, so delete only up to each log's final offset. Any messages above that offset are
+        // republished in the successor, which uses the same offsets for other records.
         if chain.succession(link).is_some() {
             let last = |(index, _): (PartitionIndex, _)| {
                 let span = self.topics.span(link, index);

@@ -39,7 +39,8 @@ impl Admin {
             return Ok(());
         }
 
-        // After a pause or a network partition, the local catalog may list this node in an ISR that it has left.
+        // Refresh the catalog first. After a pause or a network partition, the local catalog may list this node in an
+        // ISR that it has left.
         let check = async {
             let refreshed = self.topics.refresh().await;
             refreshed.map_err(|_| SyncObstacle::Undecided)?;
@@ -125,8 +126,8 @@ impl HealthCheck<'_> {
                 .count()
     }
 
-    /// Counts the partitions of user topics that `find` returns. A partition that spans several predecessors counts
-    /// once.
+    /// Counts the partitions of user topics that `find` returns. A partition index counts once, even if `find` returns
+    /// it for both a topic and its predecessors.
     fn count(&self, find: impl Fn(&catalog::Topic) -> Vec<usize>) -> usize {
         let current = self
             .catalog
@@ -159,7 +160,8 @@ impl HealthCheck<'_> {
             .map(|(index, _)| index)
     }
 
-    /// Without a majority, a dead replica stays in the in-sync set, so only live ones count.
+    /// Returns the partitions with too few in-sync replicas. Only live replicas count, because without a majority a
+    /// dead replica stays in the ISR.
     fn under_replicated_in(&self, topic: &catalog::Topic) -> impl Iterator<Item = usize> {
         let wanted = self
             .topics

@@ -1,7 +1,7 @@
 //! Remembers the last 15 minutes of this node's traffic and of its groups' progress, in memory.
 //!
-//! All nodes end their sampling steps at the same wall-clock times, so that the samples of one step can be summed
-//! across nodes.
+//! A *step* is one sampling interval of [`HISTORY_STEP`]. All nodes end their steps at the same wall-clock times, so
+//! that the samples of one step can be summed across nodes.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -104,7 +104,8 @@ impl Admin {
         step_before(self.node.time().before(HISTORY_STEP / 10))
     }
 
-    /// Returns the samples of every hub that responds, oldest first.
+    /// Returns the samples of this node and of every hub that responds. They are grouped by node, and each node's
+    /// samples are sorted oldest first.
     pub(crate) async fn history_of(&self, subject: &MetricScope) -> Vec<(NodeId, MetricSample)> {
         let mut all = Vec::new();
         for (node, response) in self.ask_hubs(Request::History(subject.clone())).await {
@@ -117,7 +118,7 @@ impl Admin {
         all
     }
 
-    /// Returns every hub's samples of all topics in one step.
+    /// Returns the topics' samples for the step that ended at `time`, from this node and every hub that responds.
     pub(crate) async fn topic_samples(&self, time: Timestamp) -> Vec<(TopicName, MetricSample)> {
         let mut all = Vec::new();
         for (_, response) in self.ask_hubs(Request::TopicSamples(time)).await {

@@ -40,8 +40,9 @@ impl Admin {
             }
             starts.extend(join_all(running).await);
         }
-        // Record the deletion only in topics with retention, where it could be mistaken for expiry. Kafka Streams deletes records
-        // every few seconds, but in topics without retention.
+        // Record the deletion in the catalog only if the topic has retention, because a backup could then mistake it
+        // for expiry. This spares the catalog the deletions that Kafka Streams makes every few seconds in topics
+        // without retention.
         if self.topics.has_retention(&topic) {
             self.note_deletion(&topic).await;
         }
@@ -83,7 +84,8 @@ impl Admin {
         }
 
         for (link, end) in ends {
-            // A node deletes only its own replica of an origin log.
+            // In a predecessor in gossip mode, this deletes only from the local replica of the origin log, if there is
+            // one.
             let is_elsewhere = !link.needs_leaders() && link.replica(index).is_none();
             if is_elsewhere || end == Offset::ZERO || self.topics.span(link, index).is_empty() {
                 continue;

@@ -137,7 +137,8 @@ impl Admin {
         }
     }
 
-    /// Fails if the node is the only assigned replica of a gossip topic. The catalog checks the same for topics in leader mode.
+    /// Fails if the node is the only assigned replica of a gossip topic. The catalog checks the same for topics in
+    /// leader mode.
     fn check_no_only_replica(&self, id: NodeId) -> Result<(), NodeError> {
         let mut topics = self.topics.gossip_topics().into_iter();
         match topics.find(|it| !it.name.is_internal() && self.topics.assigned_replicas(it) == [id])

@@ -21,8 +21,8 @@ use tokio::time::timeout;
 use super::Admin;
 use super::rpc::{self, FollowerEnd, NodeReplicas};
 
-/// The timeout of the second round of queries, which asks the writers that were discovered from the first round's
-/// responses.
+/// The timeout of the second round of queries. That round asks the nodes whose origin logs were first seen in the
+/// responses of the first round.
 const SECOND_ROUND_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// The results of asking nodes for their replicas of one topic.

@@ -1,4 +1,5 @@
-//! The messages of administration: statistics, histories, connections, the progress of replicas, and the deletion of records.
+//! The messages of administration: statistics, histories, connections, the progress of replicas, and the deletion of
+//! records.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -204,7 +205,8 @@ pub(super) async fn delete_records(
     remote.request_leader(of, request, read).await?
 }
 
-/// A node that does not respond still trims its replicas a moment later, in the background.
+/// Asks a node to delete the records of an emptied topic now. Errors are ignored, because the node also does so in the
+/// background when it sees the change in the catalog.
 pub(super) async fn trim_emptied(remote: &RpcClient, node: NodeId, revision: u64, topic: TopicId) {
     let request = Request::TrimEmptied { topic };
     let trimmed = remote.request(node, revision, request, DESCRIBE_TIMEOUT);

@@ -1,4 +1,4 @@
-//! Collects the counters of all nodes, and each node's view of the others.
+//! Collects the counters of this node and all hubs, and each one's view of the other nodes.
 
 use broker_api::environment::{ClusterOverview, Liveness, NodeOverview};
 use broker_api::{ClientConnection, ClusterStats, NodeStats, PeerLinkStats};
@@ -9,7 +9,8 @@ use sorted::Order as _;
 use super::Admin;
 use super::rpc::{Request, Response};
 
-/// A larger cluster reports only some links, so that the response does not grow with the square of its size.
+/// In a larger cluster, a node reports only on its hypercube neighbours and on nodes that are suspected or down.
+/// Otherwise the response would grow with the square of the cluster's size.
 const FULLY_LINKED_NODES_MAX: usize = 32;
 const CONNECTIONS_PER_NODE_MAX: usize = 1_000;
 

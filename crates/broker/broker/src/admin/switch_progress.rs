@@ -126,7 +126,8 @@ fn earlier_records(chain: &Chain, group: &GroupDescription) -> Option<u64> {
         let unread = earlier.map(|log| log.span.limit().since(log.span.raise(position.offset)));
         match unread.sum() {
             0 => Some(0),
-            // `offsets` also counts the offsets of jumps and of deleted records, so it is only an upper bound.
+            // `offsets` is only an upper bound, because it includes offsets that were skipped or whose records were
+            // deleted.
             offsets => position.lag.map(|lag| lag.min(offsets)),
         }
     };

@@ -1,7 +1,7 @@
 //! Logs each change of users, rules, nodes or stored data with its author.
 //!
 //! A change may take effect even if its request times out or its client disconnects. So the log line is written when
-//! the request is dropped. No line is written if the request was refused.
+//! the request's [`AuditEntry`] is dropped. No line is written if the request was refused.
 
 use std::fmt::Display;
 
@@ -20,7 +20,7 @@ pub(super) struct AuditEntry<'a> {
     change: &'static str,
     what: String,
     is_dry_run: bool,
-    /// `None` while nothing can have changed.
+    /// The outcome to log. `None` before the change begins and after it is refused, so that nothing is logged.
     outcome: Option<&'static str>,
 }
 
@@ -66,8 +66,8 @@ impl<'a> AuditEntry<'a> {
         self.outcome = Some("unknown");
     }
 
-    /// Records the outcome. `failure` is `None` after a success. Otherwise it says whether the change may have been applied
-    /// anyway.
+    /// Records the outcome. `failure` is `None` after a success. Otherwise it says whether the change may have been
+    /// applied anyway.
     pub(super) const fn end(&mut self, failure: Option<bool>) {
         match failure {
             None => self.outcome = Some("done"),

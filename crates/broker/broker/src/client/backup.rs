@@ -12,8 +12,8 @@ use super::access::describe_rule;
 use super::audit::AuditEntry;
 use super::{Call, Client};
 
-/// The maximum number of ordinary users, and of rules, that get a log line each. Logging a whole fleet would take longer than
-/// restoring it.
+/// The maximum number of restored non-administrators, and of restored rules, that get an audit line each. With a user
+/// for every device of a large fleet, logging would take longer than restoring.
 const NAMED_MAX: usize = 1000;
 
 impl Client {
@@ -45,7 +45,8 @@ impl Client {
             let failure = response.is_err().then_some(true);
             entries.iter_mut().for_each(|it| it.end(failure));
             let response: Response = response?;
-            // The call has refreshed the catalog, which may have revoked the login.
+            // The response holds all credentials, so check again. The call has refreshed the catalog, and the newer
+            // catalog may have revoked the caller's login.
             if matches!(response, Response::Access(_)) {
                 self.check_backup()?;
             }

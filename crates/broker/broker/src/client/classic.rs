@@ -1,4 +1,4 @@
-//! Operations of classic group members, and of the tools that administer their groups.
+//! Operations of the members of Kafka's classic group protocol, and of the tools that administer their groups.
 
 use broker_api::error::GroupError;
 use broker_api::{ClassicError, CommittedOffset, OffsetError, PartitionMap, PartitionSet};
@@ -47,8 +47,8 @@ impl Client {
         })
     }
 
-    /// Returns true if this node is cut off, so that a group or a transactional id may have a coordinator that this
-    /// node cannot discover.
+    /// Returns true if this node is cut off from the majority, so that a group or a transactional id may have a
+    /// coordinator that this node cannot discover.
     pub fn is_cut_off_from_coordinator(&self, key: Resource<'_>) -> bool {
         self.authorize(Describe, key).is_ok_and(|it| match key {
             Group(group) => it.groups.is_cut_off_from(group),
@@ -117,7 +117,7 @@ impl Client {
     }
 
     /// Commits offsets durably, and deletes the commits that are given as `None`. Returns the partitions that failed.
-    /// Without a fence, the group must be empty.
+    /// `fence` identifies the committing member; without it, the group must have no members.
     pub fn commit_offsets(
         &self,
         group: GroupName,
@@ -293,8 +293,8 @@ impl Client {
         PartitionMap(SortedMap::from_iter(removed))
     }
 
-    /// Removes hidden topics from a member's subscription and assignment. A subscription or assignment that named such
-    /// a topic is re-encoded without its user data.
+    /// Removes the topics that the caller may not describe from a member's subscription and assignment. A subscription
+    /// or assignment that named such a topic is re-encoded without its user data.
     fn hide_topics(&self, member: &mut MemberDescription) {
         if let Some(mut subscription) = decode_subscription(&member.metadata) {
             let mut named = subscription.topics.iter().chain(subscription.owned.keys());

@@ -57,7 +57,8 @@ impl Client {
         }))
     }
 
-    /// Confines an edge node to some topics and users. The node with this id need not have joined yet.
+    /// Restricts the topics that an edge node may use, and the users whose credentials it receives. The node with this
+    /// id need not have joined yet.
     #[inline]
     pub fn confine_node(
         &self,
@@ -97,7 +98,7 @@ impl ClusterMonitor {
             .collect()
     }
 
-    /// Collects the counters and links of all nodes that respond within half a second.
+    /// Collects the counters and peer statistics of this node, and of the hubs that respond within about half a second.
     #[inline]
     pub fn cluster_stats(&self) -> BoxFuture<'_, ClusterStats> {
         Box::pin(self.0.admin.cluster_stats())

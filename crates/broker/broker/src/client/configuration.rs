@@ -12,7 +12,8 @@ use super::Resource::{Cluster, Topic};
 use super::{Call, Client, call};
 
 impl<'a> Client {
-    /// Creates a topic with its whole configuration at once. No node ever sees it without its compaction or its properties.
+    /// Creates a topic with its whole configuration at once. No node ever sees the topic before its compaction setting
+    /// and properties are in place.
     #[inline]
     pub fn define_topic(
         &'a self,

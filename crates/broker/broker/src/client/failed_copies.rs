@@ -1,12 +1,14 @@
 //! Prevents clients from using a queue's failed topic to bypass the right to write to the queue's topic.
 //!
-//! A redrive recognises the copies of a queue's failed messages by their headers alone. Publishing a record with those
-//! headers to the failed topic therefore adds a message to the queue, and needs the right to write to the queue's
-//! topic. The same right is needed to publish such a record to any other topic, because that topic may become the
-//! failed topic while the record is in flight. The exception is a queue that already has a different failed topic, so
-//! that failed messages can be archived.
+//! A queue copies the messages that have failed to its *failed topic* (dead-letter topic), and a *redrive* delivers
+//! those copies again. The redrive recognises the copies by their headers alone. Publishing a record with those headers
+//! to the failed topic therefore adds a message to the queue, and needs the right to write to the queue's topic. The
+//! same right is needed to publish such a record to any other topic, because that topic may become the failed topic
+//! while the record is in flight. The exception is a queue that already has a different failed topic, so that failed
+//! messages can be archived.
 //!
-//! No client may add a message in this way to a topic that stamps its records, because the copy could name any publisher.
+//! If the queue's topic stamps each record with its publisher, no client may add a message in this way, because a
+//! forged copy could name any publisher.
 
 use broker_api::error::{
     AccessDenied, COPY_SOURCES_MAX, GroupError, Outage, PermissionError, PublishError,

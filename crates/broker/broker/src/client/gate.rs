@@ -65,8 +65,8 @@ impl Client {
         self.check(operation, resource).is_ok()
     }
 
-    /// Returns true if a rule explicitly denies the caller the right to describe a resource. The status and the metrics show all
-    /// other resources by name.
+    /// Returns true if a rule explicitly denies the caller the right to describe a resource. The status and the metrics
+    /// show all other resources by name.
     pub fn is_hidden(&self, resource: Resource<'_>) -> bool {
         let access = &self.services.access;
         access.is_hidden(&self.login, &self.caller.principal, resource)
@@ -124,7 +124,7 @@ impl Client {
         Ok((&self.services, permit))
     }
 
-    /// Refuses administration on an edge node, with a better error than its hubs would give.
+    /// Refuses administration on an edge node. Its hubs would refuse it too, but with a less helpful error.
     pub(super) fn check_hub(&self) -> Result<(), AccessDenied> {
         if self.services.node.cluster.is_edge() {
             Err(PermissionError::Edge(catalog::EdgeRefusal::HubOnly).into())
@@ -180,7 +180,8 @@ impl Client {
     pub(super) fn may_on_every_topic(&self, operation: Operation) -> Result<bool, AccessDenied> {
         let rules = || self.services.access.rules(&self.services.node.catalog());
         let user = self.caller.principal.subject();
-        // The default topic can hold any MQTT name.
+        // Rules for MQTT names could still deny some records. Check those on the default MQTT topic, which can hold
+        // messages of any name.
         let may_on_names = |it: TopicName| self.check_all_keys(operation, &it).is_ok();
         Ok(self.has_all_rights()?
             || rules().allow_every_topic(user, operation)
@@ -199,8 +200,8 @@ impl Client {
         self.confirm(permit).await
     }
 
-    /// Like [`Self::authorize_confirmed`], for the creation of a queue. Unlike that function, it also works on an edge
-    /// node.
+    /// Authorizes the creation of a queue against an up-to-date catalog. Unlike [`Self::authorize_confirmed`], it also
+    /// works on an edge node.
     pub(super) async fn authorize_new_queue(
         &self,
         name: &str,
@@ -274,7 +275,8 @@ impl Client {
         Ok(checked?)
     }
 
-    /// Drops the topics that the caller may not describe. Another user may have joined under the same consumer name.
+    /// Drops the topics that the caller may not describe. An assignment can have such topics if another user has joined
+    /// under the same consumer name.
     pub(super) fn visible_assignment(&self, mut assignment: Assignment) -> Assignment {
         assignment.partitions = self.visible(assignment.partitions, |it| Resource::Topic(&it.0));
         assignment

@@ -9,7 +9,7 @@ use super::Resource::{Cluster, Group, Topic};
 use super::{Call, Client, call};
 
 impl Client {
-    /// Returns the end of the latest complete step, and the samples that the nodes have of the last 15 minutes.
+    /// Returns the end of the latest complete sampling interval, and each node's samples of the last 15 minutes.
     #[inline]
     pub fn history<'a>(
         &'a self,

@@ -1,4 +1,6 @@
-//! Applies the rules for MQTT names to the keys of the records that other doors publish.
+//! Applies the access rules for MQTT names to records that are published through other protocols.
+//!
+//! In a topic that stores MQTT messages, a record's key is its MQTT name (its topic name in MQTT).
 
 use broker_api::error::{AccessDenied, PublishError};
 use broker_publish::check::try_records;
@@ -21,7 +23,8 @@ impl Client {
         (records.into_iter()).try_for_each(|it| rights.check_write(it))
     }
 
-    /// Decodes the batch only if its keys are MQTT names, and rules apply to the caller.
+    /// Checks that the caller may write each key of a batch. Decodes the batch only if its keys are MQTT names, and
+    /// rules for such names apply to the caller.
     pub(super) async fn check_batch_keys(
         &self,
         topic: &TopicName,

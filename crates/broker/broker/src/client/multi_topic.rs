@@ -15,7 +15,8 @@ use super::Operation::Read;
 use super::Resource::{Group, Topic};
 use super::{Call, Client, call};
 
-/// The maximum size of the roles that a durable subscription stores with its user, in the metadata of a commit.
+/// The maximum total size of the role names that a group's pattern subscription stores with its user. They must fit in
+/// the metadata of a commit.
 const STORED_ROLES_BYTES_MAX: usize = model::limits::COMMIT_METADATA_BYTES_MAX * 3 / 4;
 
 impl Client {
@@ -99,7 +100,8 @@ impl Client {
         found.iter().map(|it| (it.name.clone(), it.id)).collect()
     }
 
-    /// Like [`wait_shared`](Self::wait_shared). Completes when the [readable topics](Self::readable_topics) differ from `known`.
+    /// Like [`wait_shared`](Self::wait_shared). Completes when the [readable topics](Self::readable_topics) differ from
+    /// `known`.
     pub fn wait_shared_topics<'a>(
         &'a self,
         topics: &'a TopicSet,

@@ -82,8 +82,8 @@ impl<'a> Client {
         })
     }
 
-    /// Returns a topic's partition count if partitions were added in place. Its producers have no other way to learn of
-    /// such a change.
+    /// Returns a topic's partition count if partitions were added in place. Such a change keeps the topic's id, so
+    /// producers have no other way to learn of it.
     pub fn grown_partitions(&self, name: &TopicName, id: TopicId) -> Option<u32> {
         let services = self.authorize(Write, Topic(name)).ok()?;
         services.node.catalog().initial_partitions(id)?;
@@ -170,8 +170,8 @@ impl<'a> Client {
     }
 }
 
-/// Checks a client's timestamps against the topic's bounds. The bounds do not apply to the broker's own publishes, such as
-/// delayed messages.
+/// Checks a client's timestamps against the topic's bounds. The bounds do not apply to the broker's own publishes, such
+/// as delayed messages.
 pub(super) fn check_timestamps(
     services: &Services,
     topic: &TopicName,

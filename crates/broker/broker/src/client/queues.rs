@@ -1,4 +1,4 @@
-//! Operations on work queues. [`groups`](super::groups) describes, resets and deletes them.
+//! Operations on work queues. Queues are described, reset and deleted with the operations in [`groups`](super::groups).
 
 use broker_access::Right;
 use broker_api::error::{FetchError, GroupError, PermissionError, QueueError, TopicError};
@@ -31,8 +31,8 @@ impl Client {
         Box::pin(self.while_allowed(taken, move || granted().map(drop)))
     }
 
-    /// Applies a worker's verdict to leases, and returns one result for each once they are on disk. Holding a lease proves the
-    /// right to read its topic.
+    /// Applies a worker's verdict to leases, and returns one result for each once they are on disk. The right to read
+    /// the topic is not checked again, because the worker needed it to get the leases.
     pub fn answer(&self, answer: LeaseAnswer) -> QueueCall<'_, Vec<LeaseResult>> {
         let granted = self.authorize(Read, Group(&answer.group));
         call(granted, |services| services.queues.answer(answer))
@@ -103,7 +103,8 @@ impl Client {
         }))
     }
 
-    /// Redrives or discards the messages at these positions of the queue's topic. Skips those that are leased or not open.
+    /// Redrives or discards the messages at these positions of the queue's topic. Skips those that are leased or not
+    /// open.
     #[inline]
     pub fn dispose(
         &self,
@@ -167,7 +168,8 @@ impl Client {
         ))
     }
 
-    /// Validates a change, and creates its failed topic as a publish by the caller would.
+    /// Validates a change of a queue's settings. If it names a failed (dead-letter) topic that does not exist, creates
+    /// that topic as a publish by the caller would.
     pub(super) async fn prepare_settings(
         &self,
         services: &Services,
@@ -181,8 +183,8 @@ impl Client {
             return Ok(());
         };
 
-        // The failed topic receives the contents of the queue's topic. If the queue has no topic yet, its first take
-        // may choose any topic, so the caller must be allowed to read all topics.
+        // The failed topic receives the contents of the queue's topic. If the queue has no topic yet, the first worker
+        // to lease from it may choose any topic, so the caller must be allowed to read all topics.
         if topic.is_none() && !self.may_on_every_topic(Read)? {
             return Err(FetchError::Denied(PermissionError::QueueWithoutTopic).into());
         }
@@ -209,7 +211,7 @@ impl Client {
         }
     }
 
-    /// Checks the right to read a topic that the caller did not name, without revealing a hidden name.
+    /// Checks the right to read a queue's topic. The error names the topic only if the caller may describe it.
     fn check_queue_topic(&self, topic: Option<&TopicName>) -> Result<(), GroupError> {
         match topic {
             Some(topic) if !self.may(Read, Topic(topic)) && !self.may_describe(topic) => {

@@ -61,7 +61,7 @@ impl<'a> Client {
         self.until_denied(|| self.check(Read, Topic(name))).await
     }
 
-    /// Authorizes and counts a delivery to this caller from a read that it shares.
+    /// Authorizes and counts the delivery of records that another caller's read has fetched for this caller too.
     pub fn deliver_shared(&self, name: &TopicName, size: DeliverySize) -> Result<(), AccessDenied> {
         let services = self.authorize(Read, Topic(name))?;
         services
@@ -70,15 +70,16 @@ impl<'a> Client {
         Ok(())
     }
 
-    /// Returns true if a record after the cursor is stored in two origin logs. Readers at different positions may then
-    /// get different copies of it.
+    /// Returns true if a record after the cursor is stored in two origin logs, because it was retried on another node.
+    /// Readers at different positions may then get different copies of it.
     pub fn has_duplicates(&self, name: &TopicName, cursor: &Cursor) -> Result<bool, AccessDenied> {
         let services = self.authorize(Read, Topic(name))?;
         let topic = services.topics.by_id(cursor.topic());
         Ok(topic.is_some_and(|it| it.has_copies_after(cursor)))
     }
 
-    /// Returns a page of a topic, or waits for the records after a head. Never creates the topic.
+    /// Returns a page of a topic, or waits for new records if the request has the `head` cursor of an earlier page.
+    /// Never creates the topic.
     pub fn browse(&'a self, mut request: BrowseRequest) -> ReadCall<'a, BrowsePage> {
         request.wait = self.caller().limit(request.wait);
         if self.caller().read_mode == ReadMode::Passive {

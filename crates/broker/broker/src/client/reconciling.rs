@@ -1,4 +1,5 @@
-//! Operations of reconciling group members (KIP-848). They commit and fetch offsets like classic members.
+//! Operations of group members that reconcile their assignment in heartbeats (KIP-848). They commit and fetch offsets
+//! like classic members.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -131,7 +132,8 @@ impl Client {
         }))
     }
 
-    /// The coordinator must neither reveal nor assign a topic that the member cannot read.
+    /// Removes internal topics and those that the caller may not read, so that the coordinator neither reveals nor
+    /// assigns them to the member.
     pub(super) fn keep_readable(&self, topics: &mut SortedSet<TopicName>) {
         topics.retain(|name| !name.is_internal() && self.may(Read, Topic(name)));
     }

@@ -1,8 +1,8 @@
 //! Operations of share groups' members, and of the tools that administer the groups.
 //!
 //! The operations need the same rights as in Kafka, with two exceptions. First, a member must be allowed to read the
-//! topics that it subscribes to. Second, a queue that was created through another door requires the same rights as
-//! through that door.
+//! topics that it subscribes to. Second, changing a queue that was created through another protocol also needs `alter`,
+//! as it does in that protocol.
 
 use broker_api::error::{AccessDenied, FetchError, GroupError, QueueError, TopicRef};
 use broker_api::{
@@ -87,7 +87,8 @@ impl Client {
         Box::pin(self.while_allowed(fetched, move || granted().map(drop)))
     }
 
-    /// Returns an empty share of the node's memory for groups, in which a door accounts for a member's session.
+    /// Returns an empty reservation in the node's memory pool for groups. A door grows it by the memory of a member's
+    /// share session.
     pub fn share_session_memory(&self, group: &str) -> Result<memory::PoolShare, AccessDenied> {
         let services = self.authorize(Read, Group(group))?;
         Ok(services.node.budget.groups.share())
@@ -245,7 +246,8 @@ impl Client {
             group: group.to_owned(),
         };
         match services.groups.call_share(request).await {
-            // Only the queues that a share group creates have this setting, and it never changes.
+            // `caps_failed` identifies a queue that a share group has created: only those have it, and it never
+            // changes.
             Ok(ShareResponse::Settings(it)) if it.sharing.caps_failed => Ok(services),
             Ok(_) => Err(denied.into()),
             Err(GroupError::Unknown { .. } | GroupError::Queue(QueueError::NotQueue)) => {

@@ -24,7 +24,8 @@ impl<'a> Client {
         entry.around(Box::pin(async move {
             let name = topic.name.clone();
             let (services, permit) = self.authorize_change(Right::To(Create, Topic(&name)))?;
-            // A claim diverts the messages of other users.
+            // A topic with an MQTT filter receives the matching messages of all users, so creating one needs the right
+            // to alter the cluster.
             let permit = match topic.mqtt_filter {
                 Some(_) => self.authorize_change(Right::To(Alter, Cluster))?.1,
                 None => permit,
@@ -46,7 +47,9 @@ impl<'a> Client {
     }
 
     /// Reports each node's replication progress in a topic, and the progress of the topic's latest change of mode or
-    /// partition count. Waits about half a second for other nodes, and never subscribes a node.
+    /// partition count.
+    ///
+    /// Waits about half a second for other nodes, and never subscribes a node to the topic.
     #[inline]
     pub fn topic_progress(&'a self, name: &'a TopicName) -> Call<'a, TopicProgress, TopicError> {
         let granted = self.authorize(Describe, Topic(name));

@@ -48,14 +48,16 @@ impl Client {
             .coordinator_node(id)
     }
 
-    /// Prepares the cluster for transactions. Returns true if it was not prepared before, so that no id had a coordinator.
+    /// Creates the topic `__transactions` unless it exists. Returns true if it was missing, in which case no
+    /// transactional id had a coordinator.
     pub fn prepare_transactions<'a>(&'a self, id: &TransactionalId) -> TransactionCall<'a, bool> {
         call(self.authorize(Write, resource(id)), |services| {
             services.transactions.prepare()
         })
     }
 
-    /// Starts a new incarnation of an id, which fences the earlier ones and aborts their open transaction.
+    /// Starts a new producer for a transactional id. This fences the id's earlier producers, and aborts their open
+    /// transaction.
     pub fn init_transactions(
         &self,
         id: TransactionalId,
@@ -165,7 +167,7 @@ impl Client {
         })
     }
 
-    /// Returns `None` for an unknown id.
+    /// Describes the latest transaction of a transactional id. Returns `None` for an unknown id.
     #[inline]
     pub fn transaction<'a>(
         &'a self,

@@ -123,8 +123,8 @@ impl TopicWriter<'_> {
         start
     }
 
-    /// Appends a batch to the topic or its successor, forwarding it if necessary. An idempotent producer's retry is stored
-    /// once, also across a change of mode or partition count.
+    /// Appends a batch to the topic or its successor, forwarding it if necessary. An idempotent producer's retry is
+    /// stored once, also across a change of mode or partition count.
     pub fn append<'a>(
         &'a self,
         append: ChainAppend<'a>,

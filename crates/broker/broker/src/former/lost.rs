@@ -2,9 +2,9 @@
 //! copied data directories, or in a recovery.
 //!
 //! In that case ids and offsets remain valid, and gossip sends the node's own logs as usual. The lost records of
-//! another node's log cannot be restored in place, because its writer jumps over the offsets that it has lost. Such
-//! records are uploaded, and removed from the local replica. The same is done for topics that the cluster does not
-//! know.
+//! another node's log cannot be put back at their offsets, because that node skips the offsets that it has lost. Such
+//! records are published again, and removed from the local replica. The same is done for topics that the cluster does
+//! not know.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ use super::{NOT_UPLOADED, UploadError, origin_logs};
 use crate::services::Services;
 
 impl Services {
-    /// Returns once all is uploaded.
+    /// Uploads the lost records of all topics, retrying until all are uploaded.
     pub(crate) async fn upload_lost(&self) {
         *self.admin.former_upload.lock() = Some(NOT_UPLOADED.to_owned());
         let inventory = self.topics.applied.inventory.lock().await;
@@ -78,7 +78,8 @@ impl Services {
         topic: &GossipTopic,
         log: Arc<Replica>,
     ) -> Result<(), UploadError> {
-        // Read the local range before asking the hubs, so that their answers cover everything this node has received from them.
+        // Read the local range before asking the hubs, so that their answers cover everything this node has received
+        // from them.
         let local = self.publish.stored_range(log.id, log.start()..log.end());
         let hubs = self.node.other_hubs();
         let answers = join_all(hubs.iter().map(|it| self.gossip.logs_on(*it, topic))).await;
@@ -91,8 +92,8 @@ impl Services {
         let mut lost = Vec::new();
         let catalog = self.node.catalog();
         let writer = origin_of(&catalog, log.id.index);
-        // After a change of mode, the records at the end of a log are republished like other late messages, so they are
-        // not uploaded. The exception is a log that a hub writes.
+        // After a change of mode, records beyond the hubs' end of a log are republished in the successor as late
+        // messages, so they are not uploaded here. The exception is a log that a hub writes.
         let is_late = topic.is_closed() && writer.is_none_or(|it| catalog.is_edge(it));
         for (from, range) in lacking {
             if !(is_late && Some(from) == end) && self.has_records(range.clone()).await? {
@@ -137,8 +138,11 @@ impl Services {
     }
 }
 
-/// Returns the parts of a range that the longest of the `held` replicas lacks, each with the start of its hole. The last one is
-/// the part after that replica's end. Parts may be empty.
+/// Returns the parts of `range` that the longest of the `held` replicas lacks: the offsets that it has skipped, and
+/// finally those after its end.
+///
+/// Each part comes with the offset at which the replica's hole starts, which may lie before `range`. Parts may be
+/// empty.
 pub(super) fn lacking(held: &[LogExtent], range: &StoredRange) -> Vec<(Offset, StoredRange)> {
     let held = held.iter().filter(|it| it.index == range.log.index);
     let longest = held.max_by_key(|it| it.extent.end);

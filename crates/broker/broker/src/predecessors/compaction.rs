@@ -2,7 +2,7 @@
 //!
 //! A change of mode or partition count moves keys to other partitions and nodes. So each node that stores a part of a
 //! predecessor reads the successors like an ordinary reader, and removes from the predecessor the keys that it sees
-//! there. It does so at the interval at which the topic rolls a segment by age.
+//! there. It repeats this at the topic's maximum segment age, or at `COMPACTED_SEGMENT_AGE` if that is shorter.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -49,7 +49,7 @@ impl Services {
             let Some(link) = self.topics.by_id(id) else {
                 continue;
             };
-            // An edge node would have to read the whole topic over its uplink.
+            // An edge node that does not store the topic would have to read all of it over its uplink.
             if self.node.cluster.is_edge() && !self.gossip.stores_topic_of(&link) {
                 continue;
             }
@@ -133,8 +133,9 @@ impl Services {
     }
 }
 
-/// Returns true if a record belongs to a successor of `link`. The check is needed because a read restarts at the first
-/// link if its topic was briefly absent.
+/// Returns true if a record belongs to a successor of the predecessor `link`.
+///
+/// The check is needed because a read restarts at the oldest predecessor if its topic was briefly absent.
 fn follows(catalog: &Catalog, link: TopicId, record: &Delivered) -> bool {
     let index = record.partition;
     let mut later = catalog.after(link);

@@ -1,9 +1,9 @@
-//! Copies the leader-mode predecessors of a gossip topic to each node that stores the topic, so that the node can serve the whole
-//! topic by itself.
+//! Copies the leader-mode predecessors of a gossip topic to each node that stores the topic, so that the node can serve
+//! the whole topic by itself.
 //!
-//! A closed partition never grows, so the node pulls it once from its leader. The copy is not in the catalog, and does not count
-//! towards any acknowledgement. Like a replica of an origin log, it expires and is compacted on its own. Predecessors in gossip
-//! mode arrive through gossip.
+//! A closed partition never grows, so the node pulls it once from its leader. The resulting *copy* differs from a
+//! replica: it is not in the catalog, and does not count towards any acknowledgement. Like a replica of an origin log,
+//! it expires and is compacted on its own. Predecessors in gossip mode arrive through gossip.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -57,7 +57,7 @@ impl Services {
                 continue;
             };
             if self.node.registration.check().is_err() {
-                // The catalog may be stale.
+                // Until this node is registered, its catalog may be stale, so try again later.
                 is_settled = false;
             } else if self.gossip.stores_topic_of(&link) {
                 is_settled &= self.begin_copies(&link, succession).await;

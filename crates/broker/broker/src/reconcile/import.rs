@@ -99,7 +99,8 @@ impl Reconciler {
         }
     }
 
-    /// Creates `__groups` on this node if it has legacy groups, so that their commits carry over.
+    /// Creates `__groups` with this node as its leader if the node has groups from before it joined, so that their
+    /// commits carry over.
     async fn import_groups(&self) -> Result<(), String> {
         if !self.groups.has_legacy_groups() {
             return Ok(());

@@ -12,7 +12,8 @@ use sorted::Order as _;
 use super::Trimmer;
 
 impl Trimmer {
-    /// Waits until an append has brought an edge node's disk close to its headroom. Never returns on a hub.
+    /// Waits until an append has left an edge node's disk with so little free space that it will soon refuse records.
+    /// Never returns on a hub.
     pub(super) async fn until_edge_needs_room(&self) {
         if !self.node.cluster.is_edge() {
             return pending().await;
@@ -71,8 +72,8 @@ impl Trimmer {
             && !self.topics.is_provisional(topic.id)
     }
 
-    /// Returns the offset before which to delete in order to free `wanted_bytes`, or as much as possible. Also returns the number
-    /// of bytes that this is certain to free.
+    /// Returns the offset before which to delete in order to free `wanted_bytes`, or as much as possible. Also returns
+    /// the number of bytes that this is certain to free.
     async fn oldest_confirmed(&self, log: &Arc<Replica>, wanted_bytes: u64) -> (Offset, u64) {
         let id = log.id;
         let confirmed = self.gossip.confirmed_end(log);

@@ -7,7 +7,7 @@ use model::Instant;
 
 use super::SKEW_MIN_MS;
 
-/// The time after which a jump is believed.
+/// The time for which a jump of the wall clock must persist before it is accepted as a correction.
 const SETTLING_TIME: Duration = Duration::from_secs(60);
 
 /// A filter for readings of the local clock. Each reading is the process's start time according to that clock, in

@@ -1,4 +1,5 @@
-//! Reads of many chains at once. Each topic is authorized separately, and fails separately.
+//! Reads of many chains at once. A *chain* is a topic together with its predecessors, which Kafka clients see as one
+//! topic. Each topic is authorized separately, and fails separately.
 
 use std::sync::Arc;
 

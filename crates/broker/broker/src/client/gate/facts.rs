@@ -26,7 +26,7 @@ pub struct Readiness {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum NotReadyCause<'a> {
     StoreFailed(&'a str),
-    /// The cluster has not registered this boot yet. The text says what the node is waiting for.
+    /// The cluster has not registered this node since its process started. The text says what the node is waiting for.
     NotRegistered(&'a str),
     /// The disk hangs, and other nodes have taken over this node's work.
     DiskSlow,
@@ -34,7 +34,8 @@ pub enum NotReadyCause<'a> {
 }
 
 impl Readiness {
-    /// Returns the reason why the node is not ready, if any. A node with a full disk is ready, because it still serves reads.
+    /// Returns the reason why the node is not ready, if any. A node with a full disk is ready, because it still serves
+    /// reads.
     pub fn obstacle(&self) -> Option<NotReadyCause<'_>> {
         match (&self.health, &self.waits_for) {
             (Health::Failed(why), _) => Some(NotReadyCause::StoreFailed(why)),
@@ -64,7 +65,7 @@ impl Client {
         nodes.map(|nodes| nodes.to_string())
     }
 
-    /// Returns a warning about the hidden topics of a restore. Only callers who may see every topic get it.
+    /// Returns a warning if an unfinished restore is still hiding topics. Only callers who may see every topic get it.
     pub fn restore_warning(&self) -> Option<String> {
         let catalog = self.services.node.catalog();
         let mut hidden = catalog.topics_being_restored();
@@ -94,8 +95,8 @@ impl Client {
         SortedMap::from_iter(all.filter(|(_, address)| !address.is_empty()))
     }
 
-    /// Returns the address that each node advertises for the extra client port at this position, or `None` if it advertises
-    /// none. Omits the nodes whose addresses are not known yet.
+    /// Returns the address that each node advertises for its extra client port number `index`, or `None` if it
+    /// advertises none. Omits the nodes whose addresses are not known yet.
     pub fn listener_addresses(&self, index: usize) -> SortedMap<NodeId, Option<String>> {
         self.services.directory.listener_addresses(index)
     }
@@ -104,7 +105,8 @@ impl Client {
         self.services.directory.names()
     }
 
-    /// Returns the node with this id or name. Needs a valid login where one is required, because the error lists nodes.
+    /// Returns the node with this id or name. Needs a valid login where one is required, because the error reveals the
+    /// cluster's nodes.
     pub fn resolve_node(&self, text: &str, syntax: NodeSyntax) -> Result<NodeId, NodeError> {
         self.has_all_rights()?;
         self.node_names().resolve(text, syntax)
@@ -164,7 +166,8 @@ impl Client {
         !self.services.topics.has_no_topic(cursor)
     }
 
-    /// Returns whether a poll at this cursor leaves out records, because its reader began with a snapshot.
+    /// Returns whether a poll at this cursor may omit superseded records. That applies to a reader that began with a
+    /// snapshot, which is the newest record of each key.
     pub fn filters_records(&self, cursor: &Cursor) -> bool {
         let has_leaders = || {
             let topic = self.services.topics.by_id(cursor.topic());

@@ -1,5 +1,5 @@
-//! Paged lists of topics and groups, and the caller's own rights. Hidden entries are removed before the entries are
-//! paginated or counted.
+//! Paged lists of topics and groups, and the caller's own rights. Entries that the caller may not describe are removed
+//! before a list is paginated or counted.
 
 use std::cmp::Reverse;
 
@@ -46,7 +46,7 @@ impl Client {
         Box::pin(self.services.admin.topic_page(filter, is_visible))
     }
 
-    /// Returns the nodes' samples of the latest step, for the topics that had traffic.
+    /// Returns the nodes' metric samples of the latest sampling interval, for the topics that had traffic.
     #[inline]
     pub fn topic_samples(&self) -> Call<'_, Vec<(TopicName, MetricSample)>, AccessDenied> {
         Box::pin(async {

@@ -1,5 +1,5 @@
-//! MQTT connections and their administration. A connection itself checks the right to each MQTT name, and is closed
-//! when its login becomes invalid.
+//! MQTT connections and their administration. An open connection checks the right to each MQTT name (an MQTT topic
+//! name) itself, and is closed when its login becomes invalid.
 
 use std::sync::Arc;
 
@@ -19,7 +19,8 @@ use super::{Call, Client};
 use crate::client::{call, call_boxed};
 
 impl Client {
-    /// Opens or resumes a session, which is on disk when this returns. Closes an earlier connection with the same client id.
+    /// Opens or resumes a session, which is on disk when this returns. Closes an earlier connection with the same
+    /// client id.
     pub fn connect_mqtt(&self, request: MqttConnect) -> Call<'_, MqttConnection, Refusal> {
         self.services.mqtt.connect(self.mqtt_caller(), request)
     }

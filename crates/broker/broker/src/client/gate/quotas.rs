@@ -28,8 +28,9 @@ impl Client {
     /// Checks that subscribing `node` to topics leaves other users room for pending subscriptions. A subscription is
     /// pending while its topic does not exist or its node is down.
     ///
-    /// Node profiles do not record who subscribed, so the caller is charged for every pending subscription that it may change.
-    /// The result reserves room for the new subscriptions until they are stored.
+    /// The stored subscriptions do not record which user made them, so the caller is charged for every pending
+    /// subscription that it has the right to change. The result reserves room for the new subscriptions until they are
+    /// stored.
     pub(in crate::client) fn reserve_subscriptions(
         &self,
         topics: &[TopicName],

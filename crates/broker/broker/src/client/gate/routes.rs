@@ -24,7 +24,7 @@ impl Client {
         Ok(self.services.topics.router().nodes())
     }
 
-    /// Routes all topics that the caller may describe, sorted by name.
+    /// Returns the routes of all topics that the caller may describe, sorted by name.
     pub fn routes(&self) -> Vec<TopicRoute> {
         let topics = self.visible_topics();
         let router = self.services.topics.router();
@@ -40,7 +40,8 @@ impl Client {
         Ok(moves.filter(|(_, moves)| !moves.is_empty()).collect())
     }
 
-    /// Transfers partitions to their preferred leaders where those are in sync, and returns the topic's route afterwards.
+    /// Transfers partitions to their preferred leaders where those are in sync, and returns the topic's route
+    /// afterwards.
     #[inline]
     pub fn elect_preferred_leaders<'a>(
         &'a self,
@@ -60,13 +61,13 @@ impl Client {
         })
     }
 
-    /// Routes a topic from this node's local state.
+    /// Returns a topic's route from this node's local state.
     pub fn route(&self, name: &TopicName) -> Result<TopicRoute, TopicError> {
         let topics = &self.authorize(Describe, Topic(name))?.topics;
         Ok(topics.router().topic(&topics.topic(name)?))
     }
 
-    /// Routes the topic with this [`TopicRoute::id`], or returns `None` if this node knows none.
+    /// Returns the route of the topic with this [`TopicRoute::id`], or `None` if this node knows no such topic.
     pub fn route_by_id(&self, id: TopicId) -> Result<Option<TopicRoute>, TopicError> {
         let chain = self.services.topics.chain_by_id(id);
         let route = chain.map(|it| self.route(&it.current().name)).transpose()?;
@@ -74,8 +75,8 @@ impl Client {
         Ok(route.filter(|it| it.id == id))
     }
 
-    /// Routes topics, in the order of `names`. Asks the cluster once before it reports a topic as unknown. With
-    /// `may_create`, creates missing topics as a publish would.
+    /// Returns the routes of topics, in the order of `names`. Asks the cluster once before it reports a topic as
+    /// unknown. With `may_create`, creates missing topics as a publish would.
     pub fn find_routes<'a>(
         &'a self,
         names: &'a [TopicName],
