@@ -12,8 +12,8 @@ use crate::{DecompressError, decompress};
 
 /// A compression ratio that few batches exceed.
 const USUAL_RATIO: usize = 16;
-/// Bounds for the output limit derived from [`USUAL_RATIO`]. A batch that exceeds its output limit counts as large.
-/// Large batches are decompressed one at a time.
+/// Bounds for the output limit of a first attempt, which is the compressed size times [`USUAL_RATIO`]. A batch that
+/// exceeds this limit counts as *large*. Large batches are decompressed one at a time.
 const USUAL_BYTES_MIN: usize = 256 * 1024;
 const USUAL_BYTES_MAX: usize = 16 << 20;
 

@@ -1,7 +1,8 @@
 //! The output buffer of a decompressor.
 //!
-//! The allocator retains freed memory for a second or longer. A few 64 MiB batches within that time would make a small node run
-//! out of memory. So a large buffer is an anonymous mapping, which returns to the kernel as soon as it is dropped.
+//! The allocator retains freed memory for a second or longer. A few 64 MiB batches within that time would make a small
+//! node run out of memory. So a large buffer is an anonymous mapping, which returns to the kernel as soon as it is
+//! dropped.
 
 use bytes::Bytes;
 use memmap2::MmapMut;
@@ -47,7 +48,8 @@ impl Output {
         if let Buffer::Allocated(small) = &mut self.room
             && end > small.len()
         {
-            // Under `ulimit -v` the mapping may fail although the allocator still has memory.
+            // Try a mapping when the buffer first becomes large. If that fails, as it may under `ulimit -v`, keep
+            // growing the vector, because the allocator may still have memory.
             let is_first_large = small.len() <= LARGE_BYTES && end > LARGE_BYTES;
             match is_first_large.then(|| mapped(small, self.max)).flatten() {
                 Some(pages) => self.room = Buffer::Mapped(pages),

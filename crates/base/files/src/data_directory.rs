@@ -4,8 +4,8 @@ use std::path::Path;
 
 /// Holds a token with all rights on this node.
 pub const ADMIN_TOKEN: &str = "admin.token";
-/// The file that names the storage engine of the directory. Without it, the other engine would take the directory for
-/// empty.
+/// The file that names the directory's storage engine. Without it, a node that is configured for a different engine
+/// would treat the directory as empty.
 pub const ENGINE_MARKER: &str = "ENGINE";
 /// Locked for the lifetime of the process that uses the directory.
 pub const NODE_LOCK: &str = "NODE.LOCK";

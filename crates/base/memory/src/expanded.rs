@@ -1,7 +1,7 @@
 //! The process-wide memory pool for decompressed batches.
 //!
-//! A decompressed batch takes up to 64 MiB, and a response to a slow client may keep it in memory. So a thread that
-//! waits for this pool evicts buffered responses.
+//! A decompressed batch takes up to 64 MiB, and stays in memory as long as a response to a slow client refers to its
+//! records. So a thread that waits for this pool evicts buffered responses, which frees their batches.
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -10,7 +10,8 @@ use crate::MemoryPlan;
 use crate::pool::{Pool, PoolRegistry, Reservation};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
-/// The number of reservation attempts in five seconds. After that, a reader exceeds the pool's limit instead of stalling.
+/// The number of reservation attempts in five seconds. After that, a reader exceeds the pool's limit instead of
+/// stalling.
 const ATTEMPTS_MAX: u32 = 2_500;
 
 static POOL: OnceLock<Pool> = OnceLock::new();
@@ -21,7 +22,7 @@ pub fn expanded() -> &'static Pool {
     POOL.get_or_init(|| Pool::new(MemoryPlan::default().expanded))
 }
 
-/// Initializes the pool, and registers a response pool whose holders may pin decompressed batches.
+/// Initializes the pool, and registers a pool of buffered responses, which [`hold_expanded`] may evict to free batches.
 pub(crate) fn begin(plan: &MemoryPlan, answers: &Pool) {
     POOL.get_or_init(|| Pool::new(plan.expanded));
     RESPONSE_POOLS.add(answers);

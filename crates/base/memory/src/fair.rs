@@ -13,7 +13,7 @@ use sorted::SortedMap;
 
 /// By default, the reserve for small holders is the pool's capacity divided by this.
 const RESERVE_DIVISOR: usize = 4;
-/// An overdraft may use the reserve divided by this.
+/// [`PoolShare::room_with_overdraft`] lets any holder use this fraction (1/n) of the reserve.
 const OVERDRAFT_DIVISOR: usize = 4;
 
 #[derive(Debug)]
@@ -78,7 +78,8 @@ impl FairPool {
 
     /// Returns the name and the size of the largest named holder.
     pub fn largest(&self) -> Option<(Box<str>, usize)> {
-        // The holders are collected so that they are dropped after the lock is released: dropping a holder takes the lock.
+        // The holders are collected so that they are dropped after the lock is released: dropping a holder takes the
+        // lock.
         let all = Vec::from_iter(self.named.lock().values().filter_map(Weak::upgrade));
         let largest = all.iter().max_by_key(|it| it.bytes())?;
         Some((largest.name.clone()?, largest.bytes()))
@@ -193,8 +194,8 @@ impl PoolShare {
         pool.used() > pool.capacity / 2 && !self.has_small_holder()
     }
 
-    /// Returns true if the pool is over its capacity, this share exceeds an equal part of that capacity, and its holder is not
-    /// small.
+    /// Returns true if the pool is over its capacity, this share exceeds an equal part of that capacity, and its holder
+    /// is not small.
     pub fn is_overdrawn(&self) -> bool {
         let pool = &self.holder.pool;
         pool.used() > pool.capacity

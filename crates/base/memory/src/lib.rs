@@ -1,7 +1,7 @@
 //! The memory budget of a node.
 //!
-//! [`MemoryLimit`] detects the memory limit of the process. [`MemoryPlan`] divides it among the node's subsystems. A [`Pool`]
-//! accounts for the memory of one subsystem, and reclaims it from slow holders when other requests need it. A
+//! [`MemoryLimit`] detects the memory limit of the process. [`MemoryPlan`] divides it among the node's subsystems. A
+//! [`Pool`] accounts for the memory of one subsystem, and reclaims it from slow holders when other requests need it. A
 //! [`FairPool`] accounts for long-lived state, which cannot wait for memory.
 
 mod evictable;

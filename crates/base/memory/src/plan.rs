@@ -20,7 +20,7 @@ const SESSION_BYTES_MAX: usize = 512 * MIB;
 const KEY_BYTES_MAX: usize = 512 * MIB;
 const DELIVERY_BYTES_MAX: usize = 256 * MIB;
 /// The memory budget for topics when the memory limit is [`ALL`]. Unlike the other budgets, it keeps growing above that
-/// limit, because a hub of the largest supported cluster needs more.
+/// limit, because a node of the largest supported cluster needs more.
 const TOPIC_BYTES: usize = 896 * MIB;
 const TOPIC_BYTES_MAX: usize = 3 * TOPIC_BYTES;
 
@@ -46,11 +46,11 @@ pub struct MemoryPlan {
     pub peer_appends: usize,
     /// Responses to other nodes.
     pub peer_answers: usize,
-    /// Requests from other nodes, per lane.
+    /// Requests from other nodes. Each lane (a class of calls with its own connections) has this budget.
     pub peer_requests: usize,
     /// Journal records that are not flushed to their segments yet.
     pub unflushed: usize,
-    /// The open messages of queues.
+    /// The state of the messages that queues have started to deliver and not yet finished.
     pub queues: usize,
     /// The commits and members of groups.
     pub groups: usize,

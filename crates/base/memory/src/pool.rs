@@ -1,9 +1,10 @@
 //! A memory budget that counts reservations. When it runs out, it evicts *holders*: the cached values and uploads whose
 //! memory can be reclaimed.
 //!
-//! Each user reserves through a [handle](Pool::for_user) of its own. The first bytes that a user holds are its *allowance*.
-//! Allowances come from a separate reserve, so a user who needs little memory is not affected by the others. Beyond the
-//! allowance, the user who holds the least memory is served first, and the user who holds the most is evicted first.
+//! Each user reserves through a [handle](Pool::for_user) of its own. The first bytes that a user holds are its
+//! *allowance*. Allowances come from a separate reserve, so a user who needs little memory is not affected by the
+//! others. Beyond the allowance, the user who holds the least memory is served first, and the user who holds the most
+//! is evicted first.
 
 mod holders;
 mod reservation;
@@ -25,7 +26,8 @@ pub use self::reservation::Reservation;
 use self::waiters::{WaitQueueEntry, Waiters};
 use crate::pressure;
 
-/// Reservations up to this size skip their user's queue, and may exceed the limit.
+/// Reservations up to this size do not queue behind their user's waiting reservations, and may slightly exceed the
+/// pool's limit.
 pub(crate) const SMALL_BYTES: usize = 64 * 1024;
 /// Small reservations may exceed the limit by `bytes_max` divided by this.
 const SMALL_DIVISOR: usize = 8;
@@ -104,7 +106,8 @@ impl Pool {
         self.0.pool.bytes.load(Relaxed)
     }
 
-    /// Returns the bytes that a user who holds little can reserve without waiting. Unlimited while no user holds anything.
+    /// Returns the bytes that a user who holds little can reserve without waiting. Unlimited while no user holds
+    /// anything.
     pub fn prompt_bytes(&self) -> usize {
         match self.reserve_used() {
             0 => usize::MAX,
@@ -125,7 +128,7 @@ impl Pool {
         self.0.pool.keepers.fetch_sub(1, Relaxed);
     }
 
-    /// Returns the number of evictions so far.
+    /// Returns the number of evictions so far, including values that were dropped at once for lack of memory.
     pub fn taken_back(&self) -> u64 {
         self.0.pool.taken_back.load(Relaxed)
     }
@@ -272,7 +275,8 @@ impl Pool {
         }
     }
 
-    /// Returns the bytes that count against the limit.
+    /// Returns the bytes that count against the limit: all reserved bytes, except those that the reserve for allowances
+    /// covers.
     fn used(&self) -> usize {
         self.bytes().saturating_sub(self.reserve_used())
     }

@@ -30,7 +30,8 @@ pub(crate) fn add(pool: &Pool) {
     POOLS.add(pool);
 }
 
-/// Starts the thread that samples memory usage. Does nothing if the limit is higher than a node's usage can ever be.
+/// Starts the thread that samples memory usage. Does nothing if the limit is 4 GiB or more, which is enough for the
+/// maximum sizes of the pools.
 pub fn watch(limit: MemoryLimit) {
     if limit.bytes >= ALL {
         return;

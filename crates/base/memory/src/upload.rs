@@ -14,8 +14,10 @@ pub struct UploadReservation {
     pool: Pool,
     tenure: Duration,
     memory: Reservation,
-    /// The entry through which the pool can evict the upload. A small upload is normally not registered; it gets an
-    /// entry only if it belongs to a user and has to wait.
+    /// The upload's registration with the pool, through which it can be evicted.
+    ///
+    /// An upload is registered once it exceeds `SMALL_BYTES`. A smaller one is registered only if it belongs to a user,
+    /// holds some memory, and has to wait.
     entry: OnceLock<Entry>,
 }
 

@@ -1,8 +1,9 @@
 //! Epochs of origin logs.
 //!
-//! In a gossip topic each node writes to its own **origin log**. Every boot begins a new **epoch** in that log, with
-//! its own range of offsets. So no offset is ever reused: a node that lost the tail of its log, or was restored from a
-//! backup, continues above every offset that it may have written.
+//! In a gossip topic each node writes to its own **origin log**. When a node cannot prove which offsets it has used,
+//! for example because its disk is new or may be outdated, its log jumps to the first offset of a new **epoch**. Epochs
+//! are derived from the clock, so the node continues above every offset that it may have written, and no offset is ever
+//! reused.
 
 use core::fmt;
 
@@ -16,12 +17,14 @@ const EPOCH_BITS: u32 = 22;
 const FIRST_SECOND: i64 = 1_767_225_600;
 const EPOCH_MAX: u64 = (1 << 31) - 1;
 
-/// The epoch of an origin log, which identifies one boot of its node.
+/// A range of [`OFFSETS_PER_EPOCH`] offsets, to whose start a log can jump in order to skip offsets that it may have
+/// used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct OriginEpoch(u32);
 
 impl OriginEpoch {
-    /// Returns the epoch for a node that boots at `now` and whose highest known log end is `end`.
+    /// Returns the epoch to jump to at the time `now`, for a log whose highest known end is `end`. That is the epoch of
+    /// the current second, or the first epoch that starts at or after `end` if that is later.
     pub fn after(end: Offset, now: Timestamp) -> Self {
         let seconds = u64::try_from(now.as_millis() / 1000 - FIRST_SECOND).unwrap_or(0);
         let used = end.get().div_ceil(OFFSETS_PER_EPOCH);

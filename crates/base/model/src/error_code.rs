@@ -2,7 +2,8 @@
 
 use core::fmt;
 
-/// A kind of failure, from which a door derives the status of most codes.
+/// A category of error codes. For most codes, it determines the status that a protocol reports, such as the HTTP
+/// status.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ErrorClass {
     Invalid,

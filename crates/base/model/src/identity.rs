@@ -57,8 +57,8 @@ identity! {
     StorageId, IdentityError
 }
 identity! {
-    /// The id of one boot of a node. It is random, so two processes never share one, even on copies of the same
-    /// directory.
+    /// The id of one start of a node's process. It is random, so two processes never share one, even on copies of the
+    /// same data directory.
     BootId, IdentityError
 }
 

@@ -48,7 +48,8 @@ pub const SEGMENT_BYTES_DEFAULT: u64 = 256 << 20;
 /// Maximum subscriptions to not yet existing topics that a node remembers on behalf of other nodes.
 pub const TOPICS_AWAITED_MAX: usize = 1_000;
 
-/// Maximum provisional topics per node: gossip topics that no majority has committed yet.
+/// Maximum provisional topics per node. These are gossip topics that were created without a majority, and are not in
+/// the committed catalog yet.
 pub const PROVISIONAL_TOPICS_MAX: usize = 1_000;
 
 // -- the journal --------------------------------------------------------------
@@ -115,7 +116,7 @@ pub const SESSION_TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 pub const REBALANCE_TIMEOUT_MAX: Duration = Duration::from_secs(3600);
 /// Maximum time that a live member keeps a reassigned partition without committing.
 pub const HANDOVER_TIMEOUT: Duration = Duration::from_secs(300);
-/// A consumer whose session has expired can still commit for this long after its last request.
+/// Maximum time after its last request for which a consumer whose session has expired can still commit.
 pub const LATE_COMMIT_MAX: Duration = Duration::from_secs(24 * 3600);
 pub const GROUP_PROTOCOLS_PER_MEMBER_MAX: usize = 64;
 /// Maximum size of one member's subscription and protocols.
@@ -139,7 +140,8 @@ pub const COMMIT_RETENTION_DEFAULT: Duration = Duration::from_secs(7 * 24 * 3600
 
 /// Maximum queues that a node coordinates. At this limit, the node refuses to create another queue.
 pub const QUEUES_PER_NODE_MAX: usize = 1_000;
-/// Maximum messages that a queue worker takes in one request, and maximum leases that it answers in one request.
+/// Maximum messages that a queue worker receives in one request, and maximum leases that it acks or otherwise answers
+/// in one request.
 pub const TAKE_RECORDS_MAX: usize = 1_000;
 /// Maximum total size of the messages that a queue worker takes in one request. A larger first message is still
 /// returned.
@@ -150,7 +152,7 @@ pub const LEASE_MAX: Duration = Duration::from_secs(12 * 3600);
 pub const RETRY_DELAY_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 /// The reason of a nack or a rejection is truncated to this length.
 pub const REASON_BYTES_MAX: usize = 512;
-/// Maximum memory for the open messages of all queues of a node.
+/// Maximum memory for the messages that a node's queues have started to deliver and not yet finished.
 pub const QUEUE_BYTES_MAX: usize = 384 * MIB;
 
 // -- between brokers ----------------------------------------------------------
@@ -190,8 +192,10 @@ pub const HTTP_CONNECTIONS_RESERVED: usize = 16;
 pub const HTTP_BYTES_IN_FLIGHT_MAX: usize = 256 * MIB;
 /// Maximum bytes of buffered responses that clients have not read yet. Evicted data is read from the log again.
 pub const HTTP_ANSWER_BYTES_MAX: usize = 128 * MIB;
-/// The minimum share of [`HTTP_ANSWER_BYTES_MAX`] per response, however many clients are slow. Reads of this size go
-/// through the page cache. So many clients can read the same data without competing with publishers for the disk.
+/// The minimum share of [`HTTP_ANSWER_BYTES_MAX`] per response, however many clients are slow.
+///
+/// Reads of this size go through the page cache, so many clients can read the same data without competing with
+/// publishers for the disk.
 pub const HTTP_ANSWER_SHARE_MIN: usize = 512 * KIB;
 /// Maximum unsent bytes in the kernel's socket buffer of a connection.
 pub const HTTP_SOCKET_UNSENT_BYTES_MAX: usize = 256 * KIB;
@@ -204,7 +208,8 @@ pub const NODES_MAX: usize = 4_096;
 /// Maximum length of a node's address, `host:port`.
 pub const ADDRESS_BYTES_MAX: usize = 255 + 6;
 pub const RACK_BYTES_MAX: usize = 249;
-/// Maximum previous boot ids that a node sends when it registers or calls another node.
+/// Maximum ids of its earlier starts ([`BootId`](crate::BootId)) that a node sends when it registers or calls another
+/// node. They reveal a copied data directory.
 pub const KNOWN_BOOTS_MAX: usize = 8;
 pub const TOPICS_MAX: usize = 100_000;
 /// Maximum topics over the lifetime of a cluster, because the catalog remembers deleted topics.
@@ -281,7 +286,8 @@ pub const PEER_HANDSHAKES_PER_ADDRESS_MAX: usize = 64;
 /// Maximum bytes of gossip batches that a node receives in fragments at one time. Further batches are sent whole.
 pub const FRAGMENTED_BYTES_MAX: usize = 16 << 20;
 pub const PEER_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The handshake timeout for an address at which a node has authenticated before. It allows for a saturated, lossy link.
+/// The longest handshake timeout, which allows for a saturated, lossy network. An inbound connection gets it if a node
+/// has authenticated from the same address before.
 pub const PEER_HANDSHAKE_TIMEOUT_MAX: Duration = Duration::from_secs(20);
 /// Maximum remembered addresses at which a node has authenticated.
 pub const PEER_ADDRESSES_KNOWN_MAX: usize = 1_024;

@@ -5,7 +5,8 @@ use core::str::FromStr;
 
 use thiserror::Error;
 
-/// The id of a node. Its bits are the node's coordinates in the hypercube.
+/// The id of a node. Its bits are also the node's coordinates in the cluster's hypercube topology, in which two nodes
+/// are neighbours if their ids differ in one bit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeId(pub u16);
 
@@ -84,8 +85,8 @@ impl FromStr for NodeId {
 #[error("a node id is a number from 0 to 65535, in decimal ('3') or in binary ('011' or '0b11')")]
 pub struct NodeIdError;
 
-/// A subcube of the hypercube: all ids with the same binary prefix. Written with an `x` for each free bit: `01xx` holds
-/// 4 to 7.
+/// A group of nodes: all ids with the same binary prefix. Written with an `x` for each free bit, so `01xx` holds the
+/// ids 4 to 7.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Site {
     first: u16,

@@ -56,7 +56,10 @@ impl Mode {
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TopicName(String);
 
-/// The name prefix given to a topic when a successor topic takes over its name.
+/// The prefix of a predecessor's name.
+///
+/// A change of mode or partition count creates a new topic, the successor, which takes over the name. The old topic,
+/// its predecessor, keeps its records under a name with this prefix.
 pub const PREDECESSOR_PREFIX: &str = "__was.";
 #[rustfmt::skip]
 const INTERNAL: [&str; 9] = [

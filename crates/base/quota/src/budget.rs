@@ -54,7 +54,7 @@ impl Budget {
         Self { open, ..self }
     }
 
-    /// Notes that an object was evicted.
+    /// Returns `amount` to the budget, after an object was evicted.
     pub const fn release(&mut self, amount: usize) {
         self.free = self.free.saturating_add(amount);
         self.open = self.open.saturating_add(amount);
@@ -69,7 +69,7 @@ impl Budget {
         fair.min(self.open.max(as_small_user))
     }
 
-    /// Describes a budget of objects.
+    /// Returns the usage report of a budget that counts objects.
     pub fn count_usage(
         self,
         name: &'static str,
@@ -80,7 +80,7 @@ impl Budget {
         self.usage(name, false, largest.count(quota), largest)
     }
 
-    /// Describes a budget of memory.
+    /// Returns the usage report of a budget that counts bytes.
     pub fn byte_usage(
         self,
         name: &'static str,
@@ -92,7 +92,7 @@ impl Budget {
         budget.usage(name, true, largest.bytes(quota), largest)
     }
 
-    /// Describes a budget of which `largest` holds `held`.
+    /// Returns the usage report of a budget whose heaviest user, `largest`, holds the amount `held`.
     pub fn usage(
         self,
         name: &'static str,

@@ -87,7 +87,8 @@ impl Drop for QuotaHolding {
 }
 
 impl Tenant {
-    /// Counts an object that is too small to have a [`QuotaHolding`]. The caller must [release](Self::release) the same amounts.
+    /// Counts an object that is too small to have a [`QuotaHolding`]. The caller must [release](Self::release) the same
+    /// amounts.
     pub fn hold(&self, quota: Quota, count: usize, bytes: usize) {
         self.add(quota, count, bytes);
     }

@@ -8,11 +8,11 @@ use wire::codec::{Coded, DecodeError, Format, Reader, Writer};
 /// The value that exempts one user from a default quota.
 pub const UNLIMITED: u64 = u64::MAX;
 
-/// Catalogs and backups store a variant by its position, so new variants must be added last.
+/// A kind of per-user limit. Catalogs and backups store a variant by its position, so new variants must be added last.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Quota {
     Connections,
-    /// Polls that wait, and streams.
+    /// Long polls that are waiting for records, and streaming reads.
     Readers,
     /// MQTT sessions that outlive their connections.
     Sessions,

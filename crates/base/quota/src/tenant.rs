@@ -14,7 +14,8 @@ use crate::{Budget, Quota, Quotas, Shortage, UNLIMITED};
 const BURST: Duration = Duration::from_secs(1);
 /// The memory used by a tenant and its registry entry, excluding the copy of the name that each of them holds.
 const TENANT_BYTES: usize = 420;
-/// The amount of [`TenantMemory`] that is not charged to a pool.
+/// The first bytes of [`TenantMemory`] in each pool are free. Only the excess over this amount reduces the pool's
+/// budget.
 const UNCOUNTED_BYTES: isize = 512 << 10;
 
 /// A user as the holder of resources. Cheap to clone.
@@ -153,7 +154,7 @@ impl Tenant {
         }
     }
 
-    /// Counts bytes against a rate.
+    /// Records a transfer of `bytes` against the rate limit `rate`. Does not wait; see [`Self::delay`].
     pub fn transfer(&self, rate: Quota, bytes: u64, now: Instant) {
         if let Some((until, nanos)) = self.cost(rate, bytes) {
             until.fetch_max(now.as_nanos(), Relaxed);

@@ -1,7 +1,7 @@
 //! Removes secrets from errors and log lines at the point where they leave the program.
 //!
-//! Tokens and keys are recognised by their shape, also when they are truncated or mistyped. Passwords have no shape: they
-//! are recognised by their context, such as a URL, or because the process has [registered](register) them.
+//! Tokens and keys are recognised by their shape, also when they are truncated or mistyped. Passwords have no shape:
+//! they are recognised by their context, such as a URL, or because the process has [registered](register) them.
 //!
 //! [`escape`] makes such texts safe to print to a terminal, and [`mentions`] adds node names to them.
 //!

@@ -9,8 +9,8 @@ const BEFORE_ONE: [&str; 2] = ["node ", "Node "];
 const BEFORE_LIST: [&str; 4] = ["nodes ", "Nodes ", "learners: ", "voters to: "];
 const LIST_SEPARATORS: [&str; 2] = [", ", " and "];
 
-/// Rewrites `node 2` to `node 2 (C)`, and `nodes 1 and 2` to `nodes 1 (B) and 2 (C)`. Leaves quoted words, options and ids
-/// that are already followed by their name unchanged.
+/// Rewrites `node 2` to `node 2 (C)`, and `nodes 1 and 2` to `nodes 1 (B) and 2 (C)`. Leaves quoted words, options and
+/// ids that are already followed by their name unchanged.
 pub fn name_nodes<'a>(text: &str, name_of: impl Fn(u16) -> Option<&'a str>) -> String {
     let mut named = String::with_capacity(text.len());
     let mut rest = text;

@@ -15,7 +15,7 @@ const SECRET_NAMES: [&str; 6] = [
     "storage_key",
     "storage-key",
 ];
-/// Shorter text after a colon is more likely a mistyped port than a password.
+/// The minimum length of a password in `NAME:PASSWORD`. Shorter text after a colon is more likely a mistyped port.
 const PASSWORD_MIN: usize = 6;
 const FILE_EXTENSIONS: [&str; 8] = [
     "txt", "token", "key", "pem", "pw", "pass", "password", "secret",

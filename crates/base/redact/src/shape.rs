@@ -13,7 +13,7 @@ const FRAGMENT_MIN: usize = 8;
 /// The minimum length of a base64 secret without a known prefix. Application ids, such as UUIDs in base64, have up to
 /// 22 characters.
 const BASE64_MIN: usize = 24;
-/// Ids of topics and clusters have this many hexadecimal digits; keys have 64.
+/// The number of hexadecimal digits in a topic id or cluster id, which must not be masked. Keys have 64 digits.
 const ID_DIGITS: usize = 32;
 /// The length from which a match is certainly a credential. A token has at least 43 characters after its prefix, and a
 /// key has 64.
@@ -39,8 +39,8 @@ fn contains_jwt(text: &str) -> bool {
     })
 }
 
-/// Like [`contains_credential`], for the name of a group or consumer. A valid name such as `PID:CONTAINER_ID` has the shape of
-/// a storage key, so the parts between colons are checked separately.
+/// Like [`contains_credential`], for the name of a group or consumer. A valid name such as `PID:CONTAINER_ID` has the
+/// shape of a storage key, so the parts between colons are checked separately.
 pub fn group_name_contains_credential(name: &str) -> bool {
     name.len() >= CREDENTIAL_MIN && name.split(':').any(contains_credential)
 }

@@ -12,7 +12,7 @@ use core::mem;
 
 use crate::iter::{Borrowed, Items, Mutable, Owned};
 
-/// The size at which a chunk of a small sequence splits.
+/// The target size of a full chunk in a small sequence. Whatever the item size, such a chunk holds 8 to 64 items.
 const CHUNK_BYTES: usize = 2048;
 /// In a long sequence, a chunk is full when its length reaches the number of chunks divided by this. That balances the
 /// cost of moving items within a chunk against the cost of moving chunks.

@@ -85,8 +85,8 @@ pub trait DiskFile: fmt::Debug + Send + Sync + 'static {
     /// Preallocates space up to `len` without changing the length, so that later writes are cheap and cannot hit a full
     /// disk. May do nothing if the file system lacks support.
     fn reserve(&self, len: u64) -> io::Result<()>;
-    /// Takes `len` bytes of disk space for an empty placeholder file that is never read. Unlike [`DiskFile::reserve`], it
-    /// may change the length, and so works on every platform.
+    /// Takes `len` bytes of disk space for an empty placeholder file that is never read. Unlike [`DiskFile::reserve`],
+    /// it may change the length, and so works on every platform.
     fn occupy(&self, len: u64) -> io::Result<()> {
         self.reserve(len)
     }

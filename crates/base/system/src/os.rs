@@ -1,7 +1,7 @@
 //! The calls that differ between operating systems.
 //!
-//! [`NATIVE`] uses Linux's own interfaces where they exist. [`PORTABLE`] uses POSIX calls and programs, and is the native
-//! platform of macOS. It is compiled everywhere, so that tests on Linux can run it.
+//! [`NATIVE`] uses Linux's own interfaces where they exist. [`PORTABLE`] uses POSIX calls and programs, and is the
+//! native platform of macOS. It is compiled everywhere, so that tests on Linux can run it.
 
 #[cfg(target_os = "linux")]
 mod linux;
@@ -28,7 +28,8 @@ pub trait Platform: fmt::Debug + Send + Sync {
     /// Flushes a file's data to stable storage, through the drive's cache. Never retries, not even after `EINTR`.
     fn sync_data(&self, file: &File) -> io::Result<()>;
 
-    /// Reserves `len` bytes from `offset` without changing the file's length. Fails if the disk lacks the space.
+    /// Reserves `len` bytes from `offset` without changing the file's length. Fails if the disk lacks the space. Where
+    /// preallocation is unsupported, this may succeed without reserving anything.
     fn allocate(&self, file: &File, offset: u64, len: u64) -> io::Result<()>;
 
     /// Takes `len` bytes of disk space for a placeholder file that is never read. May change the file's length.

@@ -29,7 +29,7 @@ pin_project_lite::pin_project! {
     }
 }
 
-/// Restores the thread's previous mark, also while unwinding.
+/// A guard that restores the previous value of `IS_CONTAINED` when it is dropped, also while unwinding.
 struct ContainmentGuard(bool);
 
 /// Marks a task that serves only requests, so that a panic in it leaves the node running.
@@ -39,7 +39,7 @@ pub const fn contain<F: Future>(future: F) -> PanicContained<F> {
     }
 }
 
-/// Returns whether this thread is serving a request.
+/// Returns whether this thread is running work that [`contain`] has marked, so that a panic need not stop the node.
 pub fn is_contained() -> bool {
     IS_CONTAINED.get()
 }

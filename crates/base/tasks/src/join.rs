@@ -9,8 +9,8 @@ use futures_util::FutureExt as _;
 use futures_util::future::{self, BoxFuture};
 use parking_lot::Mutex;
 
-/// One of the joined futures. It stores its output outside of itself, and returns only success or failure. An error
-/// cancels the other futures.
+/// One of the joined futures. It writes its output to `JoinAll::outputs` and returns only success or failure, so its
+/// type does not depend on the output's. An error cancels the other futures.
 type Part<'a> = BoxFuture<'a, Result<(), ()>>;
 
 /// Runs futures concurrently, and returns their outputs in order.

@@ -1,8 +1,9 @@
 //! Spawns and joins futures without compiling the scheduling code once per future type. Also paces retries and
 //! rate-limits log lines.
 //!
-//! tokio and futures-util compile their schedulers again for each type of future. These functions box the futures and store
-//! their outputs outside of them, so that the schedulers see only one type. That costs an allocation for each future.
+//! tokio and futures-util compile their schedulers again for each type of future. These functions box the futures and
+//! store their outputs outside of them, so that the schedulers see only one type. That costs an allocation for each
+//! future.
 
 mod backoff;
 mod join;

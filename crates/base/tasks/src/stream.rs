@@ -7,7 +7,8 @@ use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt as _, Stream, StreamExt as _};
 use parking_lot::Mutex;
 
-/// A stream of futures, each of which stores its output outside of itself and returns the number of that output.
+/// A stream of type-erased futures. Each pushes its real output to a shared list, and returns the number under which
+/// the output is listed.
 type Numbered<'a> = BoxStream<'a, BoxFuture<'a, u64>>;
 
 /// The equivalents of `buffered` and `buffer_unordered`.
@@ -56,7 +57,8 @@ fn run<'a, T: Send + 'a>(
     }))
 }
 
-/// Removes the output with this number. The list is short: it has at most one output for each future that may run at once.
+/// Removes the output with this number. The list is short: it has at most one output for each future that may run at
+/// once.
 fn take<T>(outputs: &mut Vec<(u64, T)>, number: u64) -> Option<T> {
     let index = outputs.iter().position(|it| it.0 == number)?;
     Some(outputs.swap_remove(index).1)

@@ -33,7 +33,7 @@ pub enum TlsRole {
 pub struct Certificate {
     pub der: CertificateDer<'static>,
     pub subject: Subject,
-    /// Its subject alternative names that are host names or IP addresses.
+    /// The subject alternative names that are host names or IP addresses.
     pub hosts: Vec<String>,
     pub(crate) begins: Timestamp,
     pub(crate) is_version_3: bool,

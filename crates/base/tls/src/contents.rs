@@ -185,7 +185,8 @@ fn other_signed(body: AnyRef<'_>) -> Option<UnusableObject> {
     }
 }
 
-/// Reads the lists of trusted and rejected purposes that OpenSSL appends to a `TRUSTED CERTIFICATE`.
+/// Returns the roles for which a `TRUSTED CERTIFICATE` must not be trusted, according to the lists of trusted and
+/// rejected purposes that OpenSSL appends to it.
 fn distrusted_for(settings: &[AnyRef<'_>]) -> Vec<TlsRole> {
     let lists = |tag: Tag, purpose: TlsRole| {
         let list = settings.iter().find(|it| it.tag() == tag)?;

@@ -115,7 +115,8 @@ pub(crate) fn unsupported_signature(algorithm: &[u8]) -> String {
     format!("is signed with {name}, which Hark cannot verify")
 }
 
-/// `presented` has entries such as `DnsName("a")` and `IpAddress(::1)`.
+/// Describes a certificate that is not valid for the host `expected`. `presented` lists the certificate's names as
+/// rustls formats them, such as `DnsName("a")` and `IpAddress(::1)`.
 fn wrong_name(expected: &str, presented: &[String]) -> String {
     let hosts = presented.iter().filter_map(|name| {
         let host = name.strip_prefix("DnsName");

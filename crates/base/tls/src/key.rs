@@ -14,7 +14,8 @@ use crate::provider;
 const RSA_VERIFYING_BITS: std::ops::RangeInclusive<usize> = 2048..=8192;
 const RSA_SIGNING_BITS: [usize; 3] = [2048, 3072, 4096];
 
-/// Common algorithms that are not supported, by object identifier.
+/// The names of common algorithms and curves, by object identifier, for error messages about unsupported keys and
+/// signatures.
 const NAMES: [(&str, &str); 17] = [
     ("1.2.840.10040.4.1", "DSA"),
     ("1.2.840.10045.4.1", "ECDSA and SHA-1"),
@@ -36,8 +37,8 @@ const NAMES: [(&str, &str); 17] = [
 ];
 
 pub(crate) enum PrivateKey {
-    /// The private scalar of an elliptic curve key. The certificate supplies the curve and the public point, so it does not
-    /// matter how the key file encodes them, or whether it contains them at all.
+    /// The private scalar of an elliptic curve key. The certificate supplies the curve and the public point, so it does
+    /// not matter how the key file encodes them, or whether it contains them at all.
     Elliptic(Zeroizing<Vec<u8>>),
     Pkcs1(Zeroizing<Vec<u8>>),
     Pkcs8(Zeroizing<Vec<u8>>),

@@ -1,5 +1,5 @@
-//! The TLS configuration of a node's port for clients. Its files can be replaced while the node runs; open connections are
-//! not affected.
+//! The TLS configuration of a node's port for clients. Its files can be replaced while the node runs; open connections
+//! are not affected.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -49,11 +49,12 @@ struct LoadedConfig {
     report: Arc<CertificateReport>,
 }
 
-/// The clients that can accept a certificate chain, ordered from none to all.
+/// How many clients would accept a certificate chain, ordered from none to all.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum ChainUsability {
     InvalidLeaf,
-    /// Accepted only by clients that know another path to their root.
+    /// An intermediate certificate has expired or is not valid yet. Only clients that know another path to their root
+    /// accept the chain.
     InvalidIssuer,
     Valid,
 }

@@ -86,8 +86,10 @@ impl Batch {
         }
     }
 
-    /// Returns true for a Kafka control batch, whose record keys hold a version and a type below 100. Hark's control
-    /// batches ([`Gap`](crate::CompactedRange), [`EpochStart`](crate::EpochStart)) have higher types.
+    /// Returns true for a Kafka control batch, whose record keys hold a version and a type below 100.
+    ///
+    /// Hark's control batches, such as [`CompactedRange`](crate::CompactedRange) and [`EpochStart`](crate::EpochStart),
+    /// have higher types.
     pub fn is_kafka_control(&self) -> bool {
         let header = self.header;
         let span = header.last_offset.since(header.base_offset) + 1;
@@ -181,8 +183,9 @@ impl Batch {
         self
     }
 
-    /// Removes the producer and its transaction, or the marker of a message id, so that no later batch is deduplicated
-    /// against this one.
+    /// Clears the producer fields and the transactional flag, so that no later batch is deduplicated against this one.
+    ///
+    /// This also clears the marker that a batch with a message id carries in its producer epoch field.
     #[must_use]
     pub fn without_producer(mut self) -> Self {
         let producer = |it: Fields| (it.producer_id, it.producer_epoch, it.base_sequence);

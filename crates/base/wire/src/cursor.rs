@@ -69,9 +69,10 @@ pub struct Cursor {
 /// marks the end of the snapshot, and has no snapshot of its own.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Snapshot {
-    /// Superseded records below this end are left out.
+    /// The reader is reading the snapshot. Before this end, it skips each record whose key has a newer record.
     Skipping(Cursor),
-    /// Once the reader has reached this end, it has received a record for every key.
+    /// The reader no longer skips records that way, but may still lack some keys. Once it has reached this end, it has
+    /// received a record for every key.
     Completing(Cursor),
     /// The reader has received a record for every key, but an older record of a key may still arrive from another log.
     Complete,

@@ -1,4 +1,4 @@
-//! The control batch that starts an epoch of an origin log. Readers skip it.
+//! The control batch that marks a jump in a log's offsets, to the start of a new `model::OriginEpoch`. Readers skip it.
 //!
 //! The batch has a single record. Its key is two `u16` values, 0 and 100, and its value is:
 //!

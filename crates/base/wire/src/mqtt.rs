@@ -12,7 +12,7 @@ use thiserror::Error;
 
 const LEVELS_MAX: usize = 128;
 
-/// The topic that stores the messages of all MQTT names that no other topic claims.
+/// The topic that stores an MQTT message unless another topic is configured to receive (claims) the message's name.
 pub const DEFAULT_TOPIC: &str = "mqtt";
 /// The suffix of a topic's companion topic, which stores its retained messages.
 pub const RETAINED_SUFFIX: &str = ".retained";
@@ -63,8 +63,8 @@ pub fn check_name(name: &str) -> Result<(), NameError> {
     }
 }
 
-/// Like [`check_name`], but accepts the [disallowed](is_disallowed) characters, because wills stored by release 0.3.0
-/// may contain them.
+/// Like [`check_name`], but accepts the [disallowed](is_disallowed) characters, because will messages that an earlier
+/// release has stored may contain them.
 pub fn check_stored_name(name: &str) -> Result<(), NameError> {
     check_text(name)?;
     if name.bytes().any(|it| matches!(it, b'+' | b'#')) {
@@ -188,7 +188,8 @@ fn check_text(text: &str) -> Result<(), NameError> {
     }
 }
 
-/// A name counts as a filter without wildcards.
+/// Returns true if the filter `wide` matches every name that `narrow` matches. `narrow` may be a plain name, which
+/// counts as a filter without wildcards.
 fn covers(wide: &str, narrow: &str) -> bool {
     if is_reserved(wide) != is_reserved(narrow) {
         return false;

@@ -36,7 +36,8 @@ pub struct SegmentHeader {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SegmentEncryption {
     Plain,
-    /// Encrypted. Each batch's envelope names its own key.
+    /// The batches are encrypted. `key_id` names the key that was newest when the segment was created. Each batch names
+    /// the key that it is encrypted with, which may differ.
     Sealed {
         key_id: u32,
     },

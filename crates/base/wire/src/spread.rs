@@ -2,8 +2,8 @@
 
 use model::PartitionIndex;
 
-/// Limits a run of consecutive records for one partition. A run ends when its size reaches the average bytes per
-/// partition so far, divided by this.
+/// Limits a *run*: consecutive records that go to the same partition. A run ends at this fraction (1/n) of the average
+/// bytes per partition so far, or at `RUN_BYTES_MAX` if that is less.
 const RUNS: usize = 8;
 const RUN_BYTES_MAX: usize = 512 * 1024;
 

@@ -10,9 +10,9 @@
 //! | 9 | outcome | 0 abort, 1 commit |
 //! | 10..18 | first offset | u64, the transaction's first batch; the marker's own offset if it has none |
 //!
-//! A marker ends all earlier batches of its producer. An abort marker aborts only the batches from its first offset on.
-//! So compaction may remove a commit marker if a later marker of the same producer exists. Hark ignores Kafka's own
-//! markers, because clients may publish them.
+//! A marker ends all earlier batches of its producer. An abort marker aborts only the batches from its first offset on,
+//! and any before that count as committed. So compaction may remove a commit marker if a later marker of the same
+//! producer exists. Hark ignores Kafka's own markers, because clients may publish them.
 
 use alloc::vec::Vec;
 

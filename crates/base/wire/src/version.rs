@@ -1,4 +1,5 @@
-//! The rule that decides which record has a key's newest value. Lookups, retained messages and compaction all follow it.
+//! The rule that decides which record has a key's newest value. Lookups, retained messages and compaction all follow
+//! it.
 //!
 //! The rule has two steps. First, within each log, the last record of the key replaces the earlier ones, regardless of
 //! their timestamps. Second, among the remaining records, the one with the highest [rank](RecordVersion::outranks) is
@@ -10,8 +11,9 @@
 
 use model::{Delivered, Offset, PartitionIndex, Timestamp};
 
-/// The header that marks a repeated record: a key's current value, which a reader receives again instead of an
-/// outranked record. The header holds the partition and offset of that value.
+/// The header of a record that a reader receives a second time. It holds the record's original partition and offset.
+///
+/// When a reader reaches a record that is outranked by its key's current value, it receives that value again instead.
 pub const REPEAT_HEADER: &[u8] = b"hark-repeat-of";
 
 /// The version of a record, which ranks it among the records with the same key.
@@ -38,8 +40,8 @@ impl RecordVersion {
         self.generation == other.generation && self.partition == other.partition
     }
 
-    /// Compares the last records of two logs. The record of the later generation wins. Within a generation, the later timestamp
-    /// wins.
+    /// Compares the last records of two logs. The record of the later generation wins. Within a generation, the later
+    /// timestamp wins.
     pub fn outranks(&self, other: &Self) -> bool {
         self.rank() > other.rank()
     }

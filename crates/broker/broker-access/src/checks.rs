@@ -14,8 +14,8 @@ use tokio::time::timeout;
 
 use super::is_administrator;
 
-/// Maximum concurrent checks of ordinary users' passwords. Each running check may be a guess that the throttle has not
-/// counted yet.
+/// Maximum concurrent checks of ordinary users' passwords. The throttle counts a wrong password only after its check,
+/// so this also limits how many guesses can run ahead of the throttle.
 const BULK_CHECKS_MAX: usize = 8;
 /// The maximum time that a login waits in a queue. It limits how many connections stay queued after their clients have
 /// given up. A check that runs after its client has given up is not wasted, because the client's next attempt finds the
@@ -38,8 +38,8 @@ pub(super) struct CheckQueues {
 }
 
 impl Default for CheckQueues {
-    /// Limits the checks to half of the processors. A low thread priority is not enough: it has no effect under a
-    /// container's CPU quota, or on macOS.
+    /// Limits bulk checks to half of the processors, and express checks to one at a time. A low thread priority is not
+    /// enough: it has no effect under a container's CPU quota, or on macOS.
     fn default() -> Self {
         let processors = thread::available_parallelism().map_or(1, NonZero::get);
         Self {
@@ -74,7 +74,8 @@ impl CheckPriority {
         }
     }
 
-    /// Runs [`PasswordKeys::accept`]. Blocks for milliseconds.
+    /// Checks a password with [`PasswordKeys::accept`], and blocks for milliseconds. A bulk check hashes on a
+    /// low-priority thread.
     pub(super) fn accept<'a>(
         self,
         keys: Option<&'a PasswordKeys>,

@@ -16,7 +16,7 @@ use super::{AccessControl, Permit};
 pub struct AccessImport {
     /// The users to import. A user without password keys is added if it is missing, and is otherwise left unchanged.
     pub users: Vec<(String, Option<PasswordKeys>)>,
-    /// Added in this order, and before the users.
+    /// The rules to import. They are added in this order, and before the users.
     pub rules: Vec<AclEntry>,
     pub mode: ChangeMode,
 }
@@ -29,7 +29,7 @@ pub struct ImportOutcome {
     /// password does not come from an import.
     pub passwords_kept: Vec<String>,
     pub rules_added: usize,
-    /// The room in the cluster before the import.
+    /// The number of further users that the cluster could hold before the import.
     pub users_free: usize,
     pub mqtt_rules_free: usize,
 }
@@ -79,7 +79,7 @@ impl AccessControl {
         }
     }
 
-    /// Returns only commands that change `catalog`.
+    /// Returns the commands for an import, and a summary of their effect. Omits whatever `catalog` already has.
     fn plan(&self, import: &AccessImport, catalog: &Catalog) -> (Vec<Command>, ImportOutcome) {
         let mut seen = SortedSet::new();
         let new = import

@@ -1,7 +1,7 @@
 //! Manages the issuers of JSON Web Tokens, and keeps their keys current. See `docs/decisions/2027-01-02-jwt.md`.
 //!
-//! A node that fetches changed keys uses them at once. A hub also proposes them to the catalog, so that they survive a
-//! restart and reach the nodes that cannot contact the issuer.
+//! A node that fetches changed keys uses them at once. A hub (any node that is not an edge node) also proposes them to
+//! the catalog, so that they survive a restart and reach the nodes that cannot contact the issuer.
 
 use std::collections::HashMap;
 use std::fmt::Debug;
@@ -53,7 +53,7 @@ struct IssuerFetches {
     /// The issuer's catalog entry at the time of the last fetch. `keys` and `error` are valid only while that entry is
     /// unchanged.
     base: Option<Arc<Issuer>>,
-    /// The fetched keys that the entry lacks.
+    /// The fetched keys that are not in `base`.
     keys: Keys,
     error: Option<String>,
 }

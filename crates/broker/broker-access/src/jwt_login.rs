@@ -1,5 +1,7 @@
 //! Authenticates clients with JSON Web Tokens. The users that these tokens name are not stored, and are never
 //! administrators.
+//!
+//! A *subject* is the user name and the roles from a token, encoded as one string.
 
 use std::collections::{HashMap, HashSet};
 use std::net::IpAddr;
@@ -15,7 +17,8 @@ use quota::{Quota, Shortage};
 use super::AccessControl;
 use super::principal::{Identity, Principal};
 
-/// The size of each of the cache's two generations.
+/// The size at which `JwtSessions::recent` is full. The cache also keeps the previous `recent`, so it holds about twice
+/// this much.
 const CACHE_BYTES_MAX: usize = 1 << 20;
 /// The memory of a cached session, without its subject.
 const SESSION_BYTES: usize = 192;
@@ -169,7 +172,8 @@ impl AccessControl {
                 return AccessError::Connections(Shortage::Budget(Quota::Connections));
             }
 
-            // Repeated failures are recognised by their reason, so that a stream of new tokens cannot flood the log.
+            // Record the failure under its reason instead of the token. Different tokens that fail for the same reason
+            // then count as repeats, and cannot flood the log.
             let why = error.message();
             let attempt = LoginAttempt {
                 client,

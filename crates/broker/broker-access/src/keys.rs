@@ -1,4 +1,5 @@
-//! A client's per-record rights in a topic whose keys are MQTT names.
+//! A client's per-record rights in a topic that stores MQTT messages. There, a record's key is its MQTT topic name, and
+//! access rules can restrict the names.
 
 use std::sync::Arc;
 
@@ -57,8 +58,8 @@ impl KeyRights {
         self.check(operation, Names::All)
     }
 
-    /// Checks a right on one key. A key that is not a valid MQTT name reaches no subscriber, so any writer of the topic may
-    /// use it.
+    /// Checks a right on one key. A key that is not a valid MQTT name reaches no subscriber, so any writer of the topic
+    /// may use it.
     pub fn check_key(&self, operation: Operation, key: &[u8]) -> Result<(), AccessDenied> {
         let names = match name_of(key) {
             Some(name) => Names::One(name),
@@ -68,8 +69,10 @@ impl KeyRights {
         self.check(operation, names)
     }
 
-    /// Fails if the topic is a companion topic (one that holds retained messages). There, a client could set the user
-    /// header to charge a retained name to another user's quota.
+    /// Checks that the client may write records with `TENANT_HEADER`, which names the user that a record is charged to.
+    ///
+    /// Fails in a topic that holds retained MQTT messages. There, a client could use the header to charge a retained
+    /// message to another user's quota.
     fn check_user_header(&self) -> Result<(), PermissionError> {
         if self.topic.as_str().ends_with(RETAINED_SUFFIX) {
             return Err(PermissionError::UserHeader);

@@ -56,7 +56,7 @@ pub struct AccessControl {
     remote: RpcClient,
     /// A lazily built index of the access rules, with the catalog it was built from.
     rules: RwLock<(Arc<Catalog>, Arc<Rules>)>,
-    /// The latest catalog that changed users or rules.
+    /// The catalog as of the last change to users or rules. [`Self::until_denied`] watches it.
     changes: watch::Sender<Arc<Catalog>>,
     logins: LoginState,
     jwt_sessions: RwLock<JwtSessions>,

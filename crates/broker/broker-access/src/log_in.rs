@@ -31,8 +31,10 @@ pub(super) struct LoginState {
     verified: RwLock<Option<VerifiedLogins>>,
     rejected: Mutex<Option<RejectedLogins>>,
     password_throttle: Mutex<Throttle>,
-    /// The throttle for SCRAM logins. It is separate because SCRAM cannot recognise a repeated password, so every retry
-    /// of an outdated password counts as a new guess.
+    /// The throttle for SCRAM logins.
+    ///
+    /// A SCRAM proof differs on each attempt, so every retry of an outdated password counts as a new guess. A separate
+    /// throttle keeps those retries from delaying password logins.
     scram_throttle: Mutex<Throttle>,
     /// The throttle for tokens and certificates. It is separate so that revoked tokens and unknown certificates do not
     /// delay password logins.
@@ -258,8 +260,8 @@ impl AccessControl {
         attempt: LoginAttempt<'_>,
     ) -> Result<Principal, AccessError> {
         let LoginAttempt { client, proof, .. } = attempt;
-        // Check by the user name alone whether this node serves the user, so that the refusal does not reveal whether
-        // the user exists.
+        // An edge node may serve only some users. Decide that by the user name alone, so that the refusal does not
+        // reveal whether the user exists.
         let is_elsewhere =
             |name: &str| !name.is_empty() && !catalog.serves_user(self.node.id(), name);
         let why = match (self.session(catalog, proof, client), proof) {

@@ -129,8 +129,11 @@ impl RequiredAccess<'_> {
         }
     }
 
-    /// Enables guarded commands if possible, and returns whether they are enabled. Enabling them prevents a rollback to
-    /// older releases, so a cluster without logins leaves them off.
+    /// Enables guarded commands if possible, and returns whether they are enabled.
+    ///
+    /// The catalog refuses a guarded command if the client's account or the rules have changed since the right was
+    /// checked. Enabling them raises the cluster version, which prevents a rollback to older releases. So a cluster
+    /// without logins leaves them off.
     async fn enable_guards(self, catalog: &Catalog, command: &Command) -> bool {
         let uses_logins =
             catalog.has_users() || matches!(command, Command::SwapUser { .. } | Command::PutAcl(_));

@@ -43,7 +43,8 @@ pub(super) enum LoginMethod {
 impl Principal {
     pub const OWNER: Self = Self(Identity::Owner);
 
-    /// Returns the user name, or `None` for anonymous clients and the owner. Rules need the [`subject`](Self::subject).
+    /// Returns the user name, or `None` for anonymous clients and the owner. To evaluate access rules, use
+    /// [`subject`](Self::subject), which also has the roles of a JWT.
     pub fn user(&self) -> Option<&str> {
         self.subject().user()
     }

@@ -87,8 +87,10 @@ fn refuse_without_users(name: &str, is_set: bool) -> AccessError {
     }
 }
 
-/// Returns the storage id of the oldest node. It is random, is the same on all nodes and after restarts, and is never
-/// sent to clients.
+/// Returns the secret from which the fake SCRAM credentials of unknown users are derived.
+///
+/// It is the storage id of the oldest node. That id is random, is the same on all nodes and after restarts, and is
+/// never sent to clients.
 fn decoy_secret(catalog: &Catalog) -> [u8; 16] {
     let oldest = catalog.nodes().min_by_key(|node| node.slot);
     oldest.map_or([0; 16], |node| *node.storage.as_bytes())

@@ -284,7 +284,7 @@ impl AccessControl {
     }
 }
 
-/// Returns a copy on which to try commands.
+/// Returns a copy of the catalog with its cluster version raised to `version`, for a dry run of commands.
 pub(super) fn with_version(catalog: &Catalog, version: u8) -> Catalog {
     let mut copy = catalog.clone();
     let _ = copy.apply(&Command::RaiseVersion { version });

@@ -26,7 +26,7 @@ const TIMES_IN_SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
 /// The maximum size of a message. It leaves room in the largest batch for the other fields of an entry, and for the
 /// longer length prefixes of the message's headers.
 const MESSAGE_BYTES_MAX: usize = BATCH_BYTES_MAX - 16 * 1024;
-/// The size at which a request to a log is split.
+/// The size limit of one request that stores scheduled messages. A larger list is split into several requests.
 const REQUEST_BYTES: usize = 1 << 20;
 
 impl Scheduler {
@@ -120,8 +120,8 @@ impl Scheduler {
         Ok(message)
     }
 
-    /// Validates a requested partition as a publish would. In a gossip topic, the node that delivers the message
-    /// chooses the partition.
+    /// Validates a requested partition as a publish would. Returns `None` for a gossip topic, because there the message
+    /// goes to the origin log of the node that delivers it.
     fn check_partition(
         &self,
         topic: &Topic,

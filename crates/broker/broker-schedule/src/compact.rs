@@ -16,7 +16,7 @@ use super::shard::Shard;
 
 /// The bytes of obsolete entries that a log may hold in addition to the size of its waiting messages.
 const SLACK_BYTES: u64 = 4 << 20;
-/// The number of chunks between two deletions.
+/// The maximum number of chunks that one pass reads before it deletes the processed start of the log.
 const CHUNKS_PER_PASS: usize = 16;
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -48,7 +48,8 @@ impl Shard {
             let entries = records.map(|(offset, record)| Ok((offset, decode(record)?.0)));
             let entries: Vec<(Offset, Entry)> = entries.collect::<Result<_, String>>()?;
 
-            // This also waits for earlier writes, such as the removals that made the other entries obsolete.
+            // Waiting for this write also waits for all earlier ones. That matters because an entry may be deleted only
+            // once the `Remove` that made it obsolete is committed.
             let copied = self.change(|index| {
                 let entries = entries.into_iter();
                 let kept = entries.filter_map(|(offset, entry)| to_keep(index, offset, entry));

@@ -23,12 +23,12 @@ pub enum Entry {
         sequence: u64,
         message: ScheduledMessage,
     },
-    /// Messages were delivered, cancelled or transferred.
+    /// Removes messages that were delivered, cancelled, postponed, or moved to another log.
     Remove {
         topic: TopicId,
         messages: Vec<StoredMessageRef>,
     },
-    /// Messages are about to be published. Replaces the topic's previous `Release`.
+    /// Records that these messages are about to be published. Replaces the topic's previous `Release`.
     Release {
         target: TargetTopic,
         release: Release,
@@ -46,10 +46,11 @@ pub struct StoredMessageRef {
     pub(super) size: u64,
 }
 
-/// A set of messages that may have been published. The release ends when all of them are removed.
+/// A set of due messages whose publishing has begun, so that some may already be in their topic. The release ends when
+/// all of them are removed from the log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Release {
-    /// Sorted.
+    /// The positions of the messages, in ascending order.
     pub(super) positions: Vec<SchedulePosition>,
     pub(super) ends: TopicEndOffsets,
 }
@@ -74,7 +75,7 @@ impl Entry {
         out.u8(VERSION).put(self).finish().into()
     }
 
-    /// Copies the bytes, so that the entry does not keep a whole read buffer alive.
+    /// Decodes an entry. Copies the bytes, so that the entry does not keep a whole read buffer alive.
     pub fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
         Reader::<EntryFormat>::new(bytes).version(VERSION)?.last()
     }

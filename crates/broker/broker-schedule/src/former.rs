@@ -1,4 +1,4 @@
-//! Takes over the delayed messages that this node stored while it was a member of a cluster that has since been lost.
+//! Recovers delayed messages from the store that this node used in a previous cluster, which has since been lost.
 
 use std::sync::Arc;
 

@@ -14,9 +14,9 @@ use crate::rpc::{SchedulePosition, TargetTopic};
 #[derive(Debug, Default)]
 pub(super) struct Index {
     topics: SortedMap<TopicId, TopicIndex>,
-    /// The topics that are not in `active`, by the time of their first message.
+    /// The topics that are not in `active`, ordered by the due time of their earliest message.
     agenda: SortedSet<(Timestamp, TopicId)>,
-    /// The topics that a release task is serving.
+    /// The topics for which a delivery task (`serve_topic`) is running.
     active: SortedSet<TopicId>,
     messages: u64,
     bytes: u64,
@@ -27,7 +27,8 @@ pub(super) struct Index {
 pub(super) struct TopicIndex {
     name: TopicName,
     by_time: SortedMap<SchedulePosition, Offset>,
-    /// Keyed by a hash of the id, so a match must be confirmed on disk.
+    /// The hash of each message's id, with the message's offset. Hashes can collide, so a match must be confirmed by
+    /// reading the message.
     by_id: SortedSet<(u64, Offset)>,
     message_bytes: u64,
     /// The size of the largest message since the topic was last empty.
@@ -211,7 +212,7 @@ impl TopicIndex {
         self.message_bytes + release.unwrap_or(0)
     }
 
-    /// Returns true if the message may have been published already.
+    /// Returns true if the message is part of the unfinished release, and so may have been published already.
     pub(super) fn is_released(&self, position: SchedulePosition) -> bool {
         let release = self.release.as_ref();
         release.is_some_and(|(it, _)| it.positions.binary_search(&position).is_ok())
@@ -251,8 +252,8 @@ impl TopicIndex {
         if self.by_time.is_empty() {
             self.message_bytes = 0;
         }
-        // Check first whether any removed message is in the release. A cancellation never affects the release, and must
-        // not cost a pass over the release's positions.
+        // Scan the release's positions only if a removed message is among them. A cancelled message never is, so
+        // cancellations stay cheap.
         if messages.iter().any(|it| self.is_released(it.position)) {
             let removed: HashSet<SchedulePosition> =
                 messages.iter().map(|it| it.position).collect();

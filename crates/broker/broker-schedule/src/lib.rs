@@ -5,8 +5,9 @@
 //! ```
 //!
 //! A topic's messages wait in one partition of the internal topic `__scheduled`, whose leader delivers them. The
-//! messages of a gossip topic wait in the local log of the node that accepted them, so that they depend on no other
-//! node. Both kinds of log are created on first use.
+//! messages of a gossip topic normally wait in the *local log*, an unreplicated log on the node that accepted them, so
+//! that they depend on no other node. Both kinds of log are created on first use. A *shard* is one such log, loaded
+//! with its index.
 //!
 //! `time.rs` decides when a message is due. `release.rs` then records the topic's end offsets, publishes the message
 //! with its id, and removes it. After a crash, `search.rs` reads the topic from those offsets to find out what was
@@ -99,7 +100,8 @@ impl Scheduler {
             publish,
             read,
         });
-        // Until the local log is loaded, a drain must assume that it has messages.
+        // A drain of this node waits until the local log is empty. Until that log is loaded, assume that it has
+        // messages.
         scheduler.set_holds_messages(scheduler.shards.has_local_log());
         scheduler
     }

@@ -53,8 +53,9 @@ impl Log {
     }
 
     /// Fails early if a write is already known to be unable to commit, so that the index does not get ahead of the log.
-    /// A full disk is not checked here, because the log may use the disk's headroom. [`Scheduler`] refuses new messages
-    /// in that case.
+    ///
+    /// This checks the store's health, not the node's, so the log may use the disk headroom that is kept for internal
+    /// state. [`Scheduler`] refuses new messages as soon as only that headroom is left.
     pub(super) fn check_writable(&self) -> Result<(), PublishError> {
         if self.node.is_closed() || !self.stored.is_current() {
             return Err(deposed());

@@ -9,8 +9,11 @@ use wire::partition_for_key;
 use super::log::StoredMessage;
 
 /// Splits messages into publishes that share no partition, so that the publishes can run concurrently without
-/// reordering messages. A publish specifies its partition only if the original publisher did, so that keyed messages
-/// follow a concurrent change of the partition count.
+/// reordering messages.
+///
+/// Each partition that some publisher has chosen explicitly gets its own publish, with all messages for that partition.
+/// The other messages go under `None`, so that they are placed by key when they are published, even if the partition
+/// count changes in the meantime.
 pub(super) fn by_partition(
     topic: &Topic,
     messages: Vec<StoredMessage>,

@@ -18,7 +18,7 @@ const CONCURRENT_CALLS_MAX: usize = 8;
 /// The size after which a page ends early.
 const PAGE_BYTES: usize = 1 << 20;
 
-/// A node's local log, or `None` for `__scheduled`.
+/// The log that holds a message: the local log of this node id, or `__scheduled` if `None`.
 type LogLocation = Option<NodeId>;
 
 /// A message's position in a listing. Sequence numbers count per log, so the log's location breaks ties.
@@ -29,7 +29,7 @@ type ListPosition = (SchedulePosition, LogLocation);
 struct MergedPages {
     messages: SortedMap<ListPosition, ScheduledMessage>,
     total: u64,
-    /// The last place up to which the merged list is complete. Later messages may be missing.
+    /// The position up to which the merged list is complete, or `None` if no page was cut short.
     complete_until: Option<ListPosition>,
 }
 
@@ -106,7 +106,8 @@ impl Scheduler {
         let local = stream::iter(present).map(ask);
         let mut outcomes: Vec<_> = local.run_in_order(CONCURRENT_CALLS_MAX).collect().await;
 
-        // Ask `__scheduled` last, because messages move there from the local logs.
+        // Ask `__scheduled` last. Messages move from the local logs to `__scheduled`, so the opposite order could miss
+        // a message that moves between the two requests.
         outcomes.push(ask(None).await);
         let is_cancelled = outcomes.iter().any(Result::is_ok);
         // Ask an offline edge node only if no other log had the message.

@@ -1,11 +1,12 @@
 //! Publishes messages when they are due. Each topic has its own task, so an unavailable topic delays no other.
 //!
-//! A round takes a topic's first due messages through three durable steps: it records a [`Release`] with the topic's end
-//! offsets, publishes the messages with their ids, and removes them. After the first step the messages can no longer be
-//! cancelled. That step also fences a deposed leader.
+//! A *round* takes a topic's earliest due messages through three durable steps: it records a [`Release`] with the
+//! topic's end offsets, publishes the messages with their ids, and removes them. After the first step the messages can
+//! no longer be cancelled. That step also stops a deposed leader from publishing, because it cannot commit the
+//! `Release`.
 //!
-//! After a crash or a failed publish, the next round searches the topic from the recorded offsets, and publishes only the
-//! missing messages. If the earlier publish is still in flight by then, the ids deduplicate it.
+//! After a crash or a failed publish, the next round searches the topic from the recorded offsets, and publishes only
+//! the missing messages. If the earlier publish is still in flight by then, the ids deduplicate it.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -44,7 +45,7 @@ const RETRY_MIN: Duration = Duration::from_millis(50);
 const RETRY_MAX: Duration = Duration::from_secs(2);
 /// The number of consecutive failures at which a warning is logged. A failover causes fewer.
 const FAILURES_TO_WARN: u32 = 10;
-/// The new delay of a message that its topic refuses.
+/// The delay before the next attempt to deliver a message that its topic has refused.
 const POSTPONEMENT: Duration = Duration::from_secs(60);
 
 /// Limits the bytes of the rounds in progress. Retries have their own pool, because they may wait long for a timeout.
@@ -192,8 +193,9 @@ impl Scheduler {
             return Ok(false);
         }
 
-        // Do not begin a release that is bound to fail: its messages could no longer be cancelled, and its retries would use
-        // up the disk's headroom.
+        // Do not begin a release if the local disk is too full for the publish. The messages could no longer be
+        // cancelled, and each retry would write another `Release` into the disk headroom that is kept for internal
+        // state.
         let is_stored_here =
             !topic.needs_leaders() || topic.indexes().any(|it| topic.led(it).is_some());
         if is_stored_here && self.node.health() == Health::Full {
@@ -240,8 +242,8 @@ impl Scheduler {
                 partition,
                 records: part.iter().map(|it| to_publish(&it.message)).collect(),
             };
-            // Ignore the topic's size limit. The messages were checked when they were accepted, and the limit may have been
-            // lowered since.
+            // Ignore the topic's size limit. The messages were checked when they were accepted, and the limit may have
+            // been lowered since.
             let published = self.publish.publish_with_ids(
                 topic,
                 publish,
@@ -300,7 +302,8 @@ impl Scheduler {
         shard.change(entries).await
     }
 
-    /// Moves the first messages from the local log to where they would be scheduled now.
+    /// Moves a topic's earliest messages out of the local log, normally to `__scheduled`; see [`Self::must_transfer`].
+    /// Returns false if there were none.
     async fn transfer_round(
         &self,
         shard: &Shard,
@@ -333,8 +336,9 @@ impl Scheduler {
             let not_open = TopicError::Unavailable(Outage::TopicNotOpen);
             return topic.map(Some).ok_or(not_open);
         }
-        // The name of a provisional topic may have passed to another topic, which then receives the provisional topic's
-        // messages.
+        // The id counts as deleted, but it may belong to a provisional topic: a gossip topic that was created without a
+        // majority. If the cluster gave that name to another topic, the messages go to that topic instead of being
+        // discarded.
         let id = target.id;
         let stage = self.node.metadata.run(move |db| db.provisional_stage(id));
         let Some(AdoptionStage::Open | AdoptionStage::Merged) = stage.await? else {
@@ -344,7 +348,7 @@ impl Scheduler {
         topic.await.map(Some)
     }
 
-    /// Returns true if a target needs a round although none of its messages may be due.
+    /// Returns true if a topic's messages must be discarded or moved to another log now, even if none of them is due.
     fn has_changed(&self, shard: &Shard, target: &TargetTopic) -> bool {
         let topic = self.topics.by_name(&target.name);
         self.node.catalog().is_deleted(target.id)

@@ -1,5 +1,5 @@
-//! Recognises delayed messages that their topic has already stored. Delivering them would store nothing, so their receipts
-//! must report them as duplicates.
+//! Recognises delayed messages that their topic has already stored. Delivering them would store nothing, so their
+//! receipts must report them as duplicates.
 
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ use super::accept::to_publish;
 use super::placement::chosen;
 use crate::rpc::TargetTopic;
 
-/// The longest time for which a topic remembers an id. A message that is due later cannot be deduplicated.
+/// The longest time for which a topic remembers a message id. A message that is due later than this is never a repeat,
+/// because the topic will have forgotten the id by then.
 const REMEMBERED_MAX: Duration = ID_WINDOW.saturating_add(Duration::from_secs(60));
 /// The timeout of the lookup. It is short, because scheduling must work while the topic is unavailable.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);

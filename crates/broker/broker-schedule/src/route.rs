@@ -200,8 +200,11 @@ impl Scheduler {
         }
     }
 
-    /// Rejects a write to the local log of a drained node. The flag that marks the log as holding messages is set
-    /// before this check. So either a concurrent drain sees the flag, or this check sees the drain.
+    /// Rejects a write to the local log while this node forwards its publishes, for example because it is being
+    /// drained.
+    ///
+    /// The flag that marks the log as holding messages is set before the check. So either a concurrent drain sees the
+    /// flag and waits, or this check sees the drain.
     fn check_drain(&self, log: ScheduleLog, topic: TopicId) -> Result<(), ScheduleError> {
         if log != ScheduleLog::Local {
             return Ok(());

@@ -38,7 +38,8 @@ pub enum ScheduleLog {
 /// The topic that a scheduled message is for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TargetTopic {
-    /// The id of the topic's chain, which survives changes of mode and partition count, but not a deletion.
+    /// The first id that the topic ever had. A change of mode or partition count gives the topic a new id, but leaves
+    /// this one unchanged. A topic that is deleted and created again gets a different one.
     pub id: TopicId,
     pub name: TopicName,
 }
@@ -55,7 +56,8 @@ pub struct SchedulePosition {
 pub enum ScheduleOperation {
     Add {
         messages: Vec<ScheduledMessage>,
-        /// True if another log has accepted the messages already, so that they must not be refused.
+        /// True if the messages are being moved from another log. They were accepted once already, so they are exempt
+        /// from the limits on waiting messages and from the check for reused ids.
         is_transfer: bool,
     },
     List {

@@ -1,5 +1,5 @@
-//! Finds out which messages of an unfinished release have reached their topic, by searching the topic. Unlike deduplication
-//! by id, this works after any length of time.
+//! Finds out which messages of an unfinished release have reached their topic, by searching the topic. Unlike
+//! deduplication by id, this works after any length of time.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;

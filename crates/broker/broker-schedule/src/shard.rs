@@ -26,7 +26,7 @@ use super::log::{Log, StoredMessage, decode};
 use super::room::Amounts;
 use crate::rpc::{SchedulePosition, ScheduleResponse, TargetTopic};
 
-/// Batches are small, because reading one message reads its whole batch.
+/// The target size of a batch in the log. It is small, because reading one message reads its whole batch.
 const BATCH_BYTES: usize = 16 * 1024;
 const PAGE_BYTES: u64 = 1 << 20;
 pub(super) const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -259,8 +259,9 @@ impl Shard {
         let read = self.log.read_messages(offsets, max_bytes, keep).await;
         read.map_err(|error| {
             if !matches!(error, ReadError::Io(_)) {
-                // Close the shard so that the log is loaded again. That drops the lost messages from the index, so that
-                // they do not block other messages.
+                // The error is not an I/O error, so the message is missing or unreadable. Close the shard so that the
+                // log is loaded again. That drops the lost messages from the index, so that they do not block other
+                // messages.
                 self.close();
             }
             PublishError::store_failed(error)
@@ -280,8 +281,10 @@ impl Shard {
         self.until_committed(end).await.map(drop)
     }
 
-    /// Returns the offset that must be committed before a response may rely on the index. A replicated log gets an empty
-    /// entry for this purpose: a deposed leader, whose index is stale, cannot commit it.
+    /// Returns the offset that must be committed before a response may rely on the index.
+    ///
+    /// In a replicated log, this appends an empty `Remove`. A deposed leader cannot commit that entry, so it never
+    /// answers from its stale index.
     fn fence(&self, state: &mut State, topic: TopicId) -> Result<Offset, PublishError> {
         if self.log.is_local() {
             return Ok(state.next);
@@ -437,7 +440,10 @@ impl Fingerprint {
     }
 }
 
-/// Hashes a record's contents. Ignores the timestamp and the order of the headers, which may differ in a retry.
+/// Hashes a record's contents, without the parts that may differ in a retry: the timestamp, the trace context and the
+/// order of the headers.
+///
+/// Returns 0 if the id came from an HTTP header, because such an id identifies the message regardless of its contents.
 fn content_hash(record: &Record) -> u64 {
     if broker_api::has_foreign_id(record) {
         return 0;

@@ -12,10 +12,12 @@ use model::Timestamp;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
-/// The time that a request waits for the first comparison of clocks. It is longer than the interval between two comparisons.
+/// The time that a request waits for this node to compare its clock with those of other nodes. It is longer than the
+/// interval between two comparisons.
 const COMPARISON_TIMEOUT: Duration = Duration::from_secs(6);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// A bound that moves back by less than this is treated as measurement noise.
+/// The tolerance for measurement noise. A smaller backward step of a bound, or a smaller gap between the two bounds, is
+/// ignored.
 const JITTER: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
@@ -46,8 +48,8 @@ impl ScheduleClock {
         self.watchdog.cluster_time().map(|(earliest, _)| earliest)
     }
 
-    /// Returns the time bounds for a new message. Small backward steps from comparing clocks are ignored, because they would
-    /// reorder messages with equal delays. Waits for the first comparison, unless this node is isolated.
+    /// Returns the time bounds for a new message. Small backward steps from comparing clocks are ignored, because they
+    /// would reorder messages with equal delays. Waits for the first comparison, unless this node is isolated.
     pub(super) async fn for_acceptance(&self) -> Option<TimeBounds> {
         let until = Instant::now() + COMPARISON_TIMEOUT;
         let may_wait =

@@ -1,5 +1,7 @@
-//! Appends the batches of a transaction, and stages its offsets. The first write to each participant needs the coordinator's
-//! permission.
+//! Appends the batches of a transaction, and enrols its participants with the coordinator.
+//!
+//! A partition's leader accepts a transaction's batches only after an *admission*: the coordinator's confirmation that
+//! the partition is a participant of the open transaction.
 
 use std::sync::Arc;
 
@@ -23,8 +25,11 @@ use crate::{Transactions, rpc};
 const ADMISSIONS_MAX: usize = 3;
 
 impl Transactions {
-    /// Appends a batch to a partition of a chain. The batch is acknowledged only once all in-sync replicas have it,
-    /// regardless of the level that the client requests.
+    /// Appends a transaction's batch to a partition, addressed as Kafka clients see it: across the topic and its
+    /// predecessors.
+    ///
+    /// The batch is acknowledged only once all in-sync replicas have it, regardless of the level that the client
+    /// requests.
     pub async fn append(
         &self,
         topic: &Arc<Topic>,
@@ -112,7 +117,8 @@ impl Transactions {
             .begin_admission(producer)
             .ok_or(Error::OutOfMemory)?;
         let target = ParticipantTarget::Log(replica.id);
-        // The client may have added the partition under an earlier id of its topic.
+        // A topic gets a new id when its mode or partition count changes. The client may have added the partition to
+        // its transaction before such a change, under an earlier id.
         let mut earlier_ids = self.node.catalog().ids_of(replica.id.topic);
         earlier_ids.pop();
         let serial = self

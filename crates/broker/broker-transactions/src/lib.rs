@@ -5,8 +5,8 @@
 //! end ─────────────────────────────────────► route ─► coordinator: outcome on disk ──► markers to all participants
 //! ```
 //!
-//! The coordinator of a transactional id is the leader of one partition of the internal topic `__transactions`, which the
-//! first transactional producer creates. See `docs/decisions/2026-12-31-transactions.md`.
+//! The coordinator of a transactional id is the leader of one partition of the internal topic `__transactions`, which
+//! the first transactional producer creates. See `docs/decisions/2026-12-31-transactions.md`.
 //!
 //! Kafka's requests come from `broker/client/transactions.rs`, and `single.rs` runs a whole transaction for one
 //! request. Markers also go to the commits and acks that `broker-groups/transaction.rs` has staged. Every replica

@@ -1,9 +1,9 @@
 //! Sends the outcome of a transaction to its participants, retrying until all have it. Also writes the markers that
 //! this node receives.
 //!
-//! Each round takes the participants' leader epochs from a catalog revision in which this node is the coordinator. A
-//! deposed coordinator therefore cannot address a marker to a leader epoch that began after the new coordinator moved
-//! on to the next transaction.
+//! A marker is valid only for the leader epoch that it names. Each attempt reads those epochs from a catalog revision
+//! in which this node is still the coordinator. So a deposed coordinator cannot address a leader epoch that began after
+//! it was deposed, in which its marker might end a later transaction.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -30,7 +30,8 @@ use crate::coordinator::Coordinator;
 use crate::{TRANSACTIONS, Transactions, rpc};
 
 const RETRIES: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(500));
-/// The time that a leader waits for a marker's commit. The next attempt waits for the same marker.
+/// The time that a leader waits for a marker to be replicated. After a timeout, the coordinator's retry waits for the
+/// marker that was already appended, instead of appending another.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The markers of one transaction for the logs of one leader.
@@ -93,7 +94,7 @@ impl Transactions {
     }
 
     async fn mark_group(&self, name: Arc<str>, producer: ProducerId, decision: &Decision) {
-        // No offsets can be staged under an invalid name.
+        // A group with an invalid name cannot exist, so it has no pending offsets and needs no marker.
         let Ok(group) = name.parse() else { return };
         let serial = decision.serial;
         let request =
@@ -136,7 +137,7 @@ impl Transactions {
             if logs.iter().any(|(id, _)| catalog.partition(*id).is_none())
                 && let Ok(fresh) = self.node.cluster.fresh().await
             {
-                // The topic was deleted.
+                // A partition that is also missing from the up-to-date catalog was deleted, and needs no marker.
                 logs.retain(|(id, _)| fresh.partition(*id).is_some());
             }
 
@@ -182,16 +183,18 @@ impl Transactions {
 
     /// Writes the markers, and returns for each log whether it now has its marker.
     pub(crate) async fn write_markers(&self, markers: &Markers) -> Vec<bool> {
-        // Refresh the catalog first if it does not have the sender's epoch yet. Otherwise the next admission could ask
-        // a deposed coordinator, which still considers this transaction open.
+        // If the local catalog does not have the sender's epoch yet, refresh it. The markers are still refused below,
+        // and the sender retries. Accepting them with a stale catalog could send the next admission to the deposed
+        // coordinator, which still considers this transaction open.
         let known = TRANSACTIONS
             .state(&self.node.catalog(), markers.coordinator.index)
             .map(|it| it.leader_epoch);
         if known < Some(markers.coordinator.epoch) {
             self.remote.refresh().await;
         }
-        // Accept markers only from the current coordinator. A marker from a deposed coordinator may be older than an
-        // open transaction. The log cannot detect that if a restart has made it forget the open transaction's serial.
+        // Accept markers only from the current coordinator. A deposed coordinator's marker may belong to an earlier
+        // transaction, and must not end the one that is open now. The log normally detects that by the serial, but it
+        // forgets the open transaction's serial in a restart.
         if known != Some(markers.coordinator.epoch) {
             return Vec::new();
         }
@@ -212,8 +215,9 @@ impl Transactions {
         match replica.mark(store, epoch, log.producer, markers.serial, markers.outcome) {
             Ok(Some(outcome)) => outcome.await.ok()?.ok().map(drop),
             Ok(None) => Some(()),
-            // A closed log that has no batches of the transaction gets no marker. So no committed write proves that
-            // this node is still the leader, and the catalog must confirm it instead.
+            // The log was closed by a change of the topic, and has no batches of the transaction, so it gets no marker.
+            // Committing a marker would have proved that this node is still the leader, and so has missed no batches.
+            // Ask the catalog to confirm the leadership instead.
             Err(PublishError::Superseded) => self
                 .node
                 .is_epoch_now(replica.id, epoch)

@@ -1,8 +1,8 @@
 //! Aborts orphaned transactions, which no coordinator knows. They would block readers indefinitely.
 //!
-//! A log has an orphaned transaction only if the coordinator has lost data. A group also has one if staged offsets
-//! arrived after their marker. Participants never abort a transaction because of a timeout of their own; they ask the
-//! coordinator about each transaction that stays open.
+//! A log has an orphaned transaction only if the coordinator has lost data. A group also has one if a transaction's
+//! offset commit arrived after that transaction's marker. Participants never abort a transaction because of a timeout
+//! of their own; they ask the coordinator about each transaction that stays open.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -111,8 +111,8 @@ impl Transactions {
             let Some(at) = log.damaged_transactions() else {
                 continue;
             };
-            // If the log has other replicas, the repair may have failed because of a problem on those replicas, and may
-            // succeed later.
+            // Treat the damage as permanent only if the log has no other replicas. Otherwise the repair may have failed
+            // because of a temporary problem on those replicas, and may succeed later.
             let is_beyond_repair =
                 !self.replication.repair(log.id, at).await && !log.is_replicated();
             let id = log.id;

@@ -17,7 +17,8 @@ use wire::transaction::Outcome;
 
 use crate::{TRANSACTIONS, Transactions, rpc};
 
-/// The maximum duration of a pause. It is shorter than the timeout for a coordinator's reply.
+/// The maximum duration of a pause. It is shorter than the timeout for a coordinator's reply, so a paused commit is
+/// delayed but does not fail.
 const PAUSE_MAX: Duration = Duration::from_secs(3);
 /// The timeout for writing the markers of the commits that precede a pause.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
@@ -41,7 +42,8 @@ impl Transactions {
         TRANSACTIONS.exists_in(catalog).then(|| epochs.sum())
     }
 
-    /// Pauses the coordinators that `catalog` names. Returns true once all earlier commits have reached their participants.
+    /// Pauses commits on the coordinators that `catalog` names. Returns true once all earlier commits have reached
+    /// their participants. On failure, resumes commits and returns false.
     pub async fn pause_commits(&self, catalog: &Catalog, id: u64) -> bool {
         let is_paused = self.set_paused(catalog, id, true).await;
         if !is_paused {
@@ -50,8 +52,10 @@ impl Transactions {
         is_paused
     }
 
-    /// Resumes commits. Returns true if the pause was still in effect on all nodes. The caller checks that no
-    /// coordinator has moved during the pause.
+    /// Resumes commits. Returns true if the pause was still in effect on all nodes.
+    ///
+    /// A pause does not follow a coordinator to a new leader, so the caller must also check that
+    /// [`Self::coordinator_epochs`] has not changed.
     pub async fn resume_commits(&self, catalog: &Catalog, id: u64) -> bool {
         self.set_paused(catalog, id, false).await
     }

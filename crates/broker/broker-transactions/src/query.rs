@@ -14,7 +14,8 @@ use transactions::{Description, ParticipantTarget, TransactionalId, Transactiona
 use crate::route::{failed, unavailable};
 use crate::{TRANSACTIONS, Transactions, rpc};
 
-/// The maximum number of transactions and partitions that one node lists.
+/// The size at which one node ends its list of transactions. Each transaction and each of its participants counts as
+/// one.
 const LISTED_MAX: usize = 50_000;
 
 impl Transactions {

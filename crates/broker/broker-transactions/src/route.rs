@@ -26,11 +26,12 @@ const CREATE_TIMEOUT: Duration = Duration::from_secs(5);
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Transactions {
-    /// Returns the node to which a client should send the requests of an id. Before the cluster's first transaction, returns
-    /// this node.
+    /// Returns the node to which a client should send the requests of an id. Before the cluster's first transaction,
+    /// returns this node.
     pub fn coordinator_node(&self, id: &TransactionalId) -> Result<NodeId, TransactionError> {
         let catalog = self.node.catalog();
-        // Clients of an edge node know no other node, so the edge node forwards their requests.
+        // An edge node names itself as the coordinator and forwards the requests, because its clients know no other
+        // node.
         if !TRANSACTIONS.exists_in(&catalog) || self.node.cluster.is_edge() {
             return Ok(self.node.id());
         }
@@ -47,8 +48,8 @@ impl Transactions {
         TRANSACTIONS.is_cut_off(&self.node, id.as_bytes())
     }
 
-    /// Creates `__transactions` unless it exists, and returns true if it was missing. Afterwards the cluster can no longer
-    /// be rolled back to an earlier release.
+    /// Creates `__transactions` unless it exists, and returns true if it was missing. Afterwards the cluster can no
+    /// longer be rolled back to an earlier release.
     pub async fn prepare(&self) -> Result<bool, TransactionError> {
         if TRANSACTIONS.exists_in(&self.node.catalog()) {
             return Ok(false);
@@ -78,7 +79,7 @@ impl Transactions {
         })
     }
 
-    /// Returns `None` if the cluster has never had a transaction.
+    /// Returns the partition of `__transactions` that coordinates an id, or `None` if that topic does not exist yet.
     pub(crate) async fn index_of(
         &self,
         id: &TransactionalId,
@@ -139,8 +140,8 @@ impl Transactions {
         let replied = timeout(REPLY_TIMEOUT, coordinator.call(request, &self.pauses)).await;
         let replied = replied.map_err(|_| unavailable(Outage::FollowersSilent))?;
         let replied = replied.ok_or_else(|| unavailable(self.why_not_running()))?;
-        // These errors are fatal for clients, so confirm leadership first. A deposed coordinator could return them for
-        // requests that the new coordinator has allowed.
+        // These errors are fatal for clients, so confirm leadership before returning one. A deposed coordinator has
+        // stale state, and could refuse a request that is valid at the new coordinator.
         let is_final = matches!(
             replied,
             Err(Error::Fenced | Error::UnknownProducer | Error::InvalidState | Error::NotOpen)
@@ -173,8 +174,8 @@ impl Transactions {
         })
     }
 
-    /// Returns the reason why a coordinator is not running. A coordinator stops at a failed write, so a full disk causes a
-    /// restart loop.
+    /// Returns the reason why a coordinator is not running. On a full disk, a coordinator keeps failing its writes and
+    /// reloading, so the full disk is reported instead of the loading.
     fn why_not_running(&self) -> Outage {
         match self.node.store.health() {
             Health::Full => TopicError::Full.into(),

@@ -61,7 +61,8 @@ pub enum Response {
     Described(Result<Option<TransactionDescription>, TransactionError>),
     Unfinished(TransactionList),
     Admitted(Result<(), TransactionError>),
-    /// For each log, true if it has its marker. Logs beyond the end of the list have no marker.
+    /// For each log of the request, true if it has its marker. The list is empty if the receiver has refused all
+    /// markers.
     Marked(Vec<bool>),
     Producers(Vec<(PartitionIndex, Vec<ActiveProducer>)>),
     /// For a request that begins a pause, true if the pause has begun. For a request that ends one, true if the pause

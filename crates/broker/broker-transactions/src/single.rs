@@ -121,8 +121,8 @@ impl Transactions {
         match written.unwrap_or_else(|_| Err(timed_out())) {
             Ok(receipts) => attempt.commit(receipts).await,
             Err(error) => {
-                // Abort before responding, so that the client's next request does not conflict with what this one has
-                // staged.
+                // Abort before responding, so that the client's next request does not conflict with the offset commits
+                // or acks that this transaction has left pending.
                 let _aborted = attempt.finish(None).await;
                 Err(as_aborted(error))
             }
@@ -238,7 +238,7 @@ impl Transactions {
 impl Attempt {
     async fn commit(mut self, receipts: Vec<Receipt>) -> Result<TransactResponse, TransactError> {
         match self.finish(Some(encode_receipts(&receipts))).await {
-            // The commit is on disk. A partition that is slow to store its marker gets it later.
+            // `Concurrent` counts as success too: the commit is on disk, and only its markers are still being written.
             Ok(_) | Err(TransactionError::Refused(Error::Concurrent(_))) => Ok(TransactResponse {
                 receipts,
                 is_repeat: false,

@@ -23,8 +23,8 @@ use crate::{
     SingleRequest, StateRecord, TransactionalId, TransactionalIdState, WriteId, routed_like,
 };
 
-/// The memory of a transactional id excluding its string: its entry and its timer, assuming that the maps' chunks are
-/// two thirds full.
+/// The memory of a transactional id, excluding its string: one entry in `ids` and one in `timers`. The estimate assumes
+/// that these collections use two thirds of their allocated capacity.
 const ID_BYTES: usize = 256;
 
 #[derive(Debug, Clone, Copy)]
@@ -44,8 +44,10 @@ pub struct GrowthAllowance {
     pub participants: usize,
 }
 
-/// The host passes every event to [`handle`](Self::handle), drains [`poll`](Self::poll), and sends [`Input::Tick`] no later
-/// than [`deadline`](Self::deadline).
+/// The state machine of one transaction coordinator.
+///
+/// The host (the code that drives the machine) passes every event to [`handle`](Self::handle), drains
+/// [`poll`](Self::poll), and sends [`Input::Tick`] no later than [`deadline`](Self::deadline).
 #[derive(Debug)]
 pub struct Coordinator {
     options: Options,
@@ -55,7 +57,7 @@ pub struct Coordinator {
     /// The participants of each unfinished transaction.
     unfinished: SortedMap<TransactionalId, SortedSet<Participant>>,
     requests: SortedMap<TransactionalId, SingleRequest>,
-    /// The producers that single-request transactions can borrow, each with the serial of its last transaction.
+    /// The pool of idle producers that single-request transactions reuse, each with the serial of its last transaction.
     spare: Vec<(Producer, Serial)>,
     unwritten: Vec<StateRecord>,
     timers: SortedSet<(Instant, TransactionalId)>,
@@ -65,7 +67,7 @@ pub struct Coordinator {
     participant_bytes: usize,
     room: GrowthAllowance,
     memory: Budget,
-    /// The tenant of the next request.
+    /// The user whose quota the next request is charged to.
     sender: Tenant,
     tenants: Option<Arc<dyn TenantRegistry>>,
     out: Outbox,
@@ -76,7 +78,7 @@ struct Entry {
     state: TransactionalIdState,
     /// The time at which the open transaction aborts, or the idle id is forgotten.
     timer: Option<Instant>,
-    /// The write that holds `state`.
+    /// The write that persists `state`. Replies about this id wait until that write is on disk.
     written: WriteId,
     /// The quota usage of the id, and of the participants of its transaction.
     holding: QuotaHolding,
@@ -93,7 +95,7 @@ struct HeldRequest {
 
 impl Options {
     pub const fn new(index: PartitionIndex) -> Self {
-        // Kafka's clients expect the highest epoch to be unused.
+        // Stop one below `i16::MAX`, because Kafka's clients expect the highest epoch to be unused.
         let epoch_max = ProducerEpoch(i16::MAX.unsigned_abs() - 1);
         Self { index, epoch_max }
     }
@@ -231,8 +233,8 @@ impl Coordinator {
             Ok(RequestOutcome::Later) => return self.held.push_back(held),
             Err(error) => Err(error),
         };
-        // Even an error reply waits for the id's latest write, because the error may reveal a change that a failed
-        // write would undo.
+        // Even an error reply waits for the id's latest write. The error may result from a change that is not on disk
+        // yet, and that change is lost if the write fails.
         let entry = id.and_then(|id| self.ids.get(id));
         let after = entry.map_or_else(|| self.out.last(), |it| it.written);
         let token = held.token;
@@ -282,8 +284,8 @@ impl Coordinator {
         }
     }
 
-    /// Aborts the open transaction and starts a new epoch. If `may_continue`, the current producer can still obtain the new
-    /// epoch with its next request.
+    /// Aborts the open transaction and bumps the producer epoch. If `may_continue` is true, the current producer may
+    /// obtain the new epoch with its next `Init` or `End`. Otherwise it is fenced permanently.
     fn abort_and_fence(
         &mut self,
         id: &TransactionalId,

@@ -20,7 +20,7 @@ pub enum Input {
         request: Request,
         time: Timestamp,
     },
-    /// All participants have the marker of an [`Output::Mark`](crate::Output::Mark) on disk.
+    /// Reports that an [`Output::Mark`](crate::Output::Mark) is complete: every participant has the marker on disk.
     Marked(TransactionalId),
     /// This write and all earlier ones are on disk.
     Persisted(WriteId),
@@ -33,15 +33,18 @@ pub enum Input {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Request {
-    /// Starts a new incarnation of the producer, after aborting the open transaction. A producer that names its `current`
-    /// incarnation is refused if another producer has taken over the id. Returns
+    /// Gives the producer a new epoch, after aborting any open transaction (Kafka's `InitProducerId`). Returns
     /// [`Reply::Producer`](crate::Reply::Producer).
+    ///
+    /// If the producer sends its `current` id and epoch, the request is refused if another producer has taken over the
+    /// transactional id.
     Init {
         id: TransactionalId,
         timeout: Duration,
         current: Option<Producer>,
     },
-    /// Returns [`Reply::Enrolled`](crate::Reply::Enrolled).
+    /// Adds participants to the id's transaction, or verifies that it has them. Returns
+    /// [`Reply::Enrolled`](crate::Reply::Enrolled).
     Enrol(EnrolRequest),
     /// Commits or aborts the open transaction. Returns the producer for the next transaction as soon as the outcome is
     /// on disk.
@@ -50,9 +53,9 @@ pub enum Request {
     /// instead.
     Begin(BeginRequest),
     /// Commits the transaction of a single request if there are receipts, and otherwise aborts it. Returns
-    /// [`Reply::Committed`](crate::Reply::Committed) or [`Error::Fenced`](crate::Error::Fenced) when all participants have
-    /// their markers. Returns [`Error::Concurrent`](crate::Error::Concurrent) if the outcome is on disk, but the markers
-    /// take too long.
+    /// [`Reply::Committed`](crate::Reply::Committed) or [`Error::Fenced`](crate::Error::Fenced) when all participants
+    /// have their markers. Returns [`Error::Concurrent`](crate::Error::Concurrent) if the outcome is on disk, but the
+    /// markers take too long.
     Finish {
         id: TransactionalId,
         attempt: u64,
@@ -60,13 +63,14 @@ pub enum Request {
     },
     /// Aborts the open transaction as its timeout would. Returns [`Reply::Producer`](crate::Reply::Producer).
     Abort(TransactionalId),
-    /// Asks which of these participants will never get a marker. Returns [`Reply::Orphans`](crate::Reply::Orphans).
+    /// Asks which of these participants belong to no unfinished transaction, and so will never get a marker. Returns
+    /// [`Reply::Orphans`](crate::Reply::Orphans).
     Resolve(Vec<Participant>),
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BeginRequest {
-    /// From [`TransactionalId::of_request`].
+    /// The transactional id, as built by [`TransactionalId::of_request`].
     pub id: TransactionalId,
     /// A hash of the request's contents.
     pub digest: [u8; 16],
@@ -89,8 +93,11 @@ pub struct EnrolRequest {
 pub enum EnrolMode {
     /// Adds the participants, and begins a transaction unless one is open.
     Add,
-    /// Checks that the open transaction already has the participants. A log of one of the `predecessors` also counts,
-    /// because the topic may have been replaced since the client added it.
+    /// Checks that the open transaction already has the participants.
+    ///
+    /// `predecessors` are the ids that the topic had before a change of its mode or partition count. If the transaction
+    /// has a partition under one of those ids, missing participants are added instead of refused, because the topic may
+    /// have changed after the client added its partitions.
     Verify { predecessors: Vec<TopicId> },
 }
 
@@ -105,8 +112,8 @@ pub struct EndRequest {
 /// The fencing method that keeps a delayed request from ending a later transaction.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum EndProtocol {
-    /// The epoch does not change. The request is valid only for the transaction with this serial, which the sender has
-    /// learned earlier.
+    /// The epoch does not change. The request ends the open transaction only if it names that transaction's serial.
+    /// Otherwise it fails with `Error::Concurrent`, which carries the current serial.
     SameEpoch(Option<Serial>),
     /// Each transaction has an epoch of its own (KIP-890).
     NextEpoch,
@@ -126,8 +133,10 @@ impl Request {
         )
     }
 
-    /// Returns false if the request does harm when it takes effect late. A producer may have abandoned its first `Init`
-    /// and sent another, and the late one would fence that producer. So it must never wait for its coordinator.
+    /// Returns false if the request must fail at once instead of waiting for its coordinator.
+    ///
+    /// That applies to a producer's first `Init`. The producer may give up on it and send another. If the first one
+    /// then took effect late, it would fence that same producer.
     pub const fn may_be_delayed(&self) -> bool {
         !matches!(self, Self::Init { current: None, .. })
     }

@@ -1,8 +1,8 @@
 //! The transaction coordinator, as a state machine without I/O.
 //!
-//! A *transactional id* names a producer across its restarts, and has at most one transaction at a time. The logs and groups
-//! that the transaction writes to are its *participants*. The coordinator runs a two-phase commit over them: it stores the
-//! outcome, and then has the host send it to each participant in a *marker*.
+//! A *transactional id* names a producer across its restarts, and has at most one transaction at a time. The logs and
+//! groups that the transaction writes to are its *participants*. The coordinator runs a two-phase commit over them: it
+//! stores the outcome, and then has the host send it to each participant in a *marker*.
 //!
 //! ```text
 //!          Init            Enrol            End, Init, Abort, timeout            Marked

@@ -12,7 +12,8 @@ pub const ID_RETENTION: Duration = Duration::from_secs(7 * 24 * 3600);
 pub const ID_IDLE_MIN: Duration = Duration::from_secs(10 * 60);
 /// The maximum time that a request waits for the markers of the previous transaction.
 pub const HOLD_MAX: Duration = Duration::from_secs(1);
-/// The timeout of a single-request transaction. If the request's node fails, readers are blocked until this timeout.
+/// The timeout of a single-request transaction. If the node that runs the request fails, the transaction stays open,
+/// and blocks readers of committed records, until this timeout.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time for which a retry of a single-request transaction is recognised.
 pub const REQUEST_RETENTION: Duration = Duration::from_secs(5 * 60);

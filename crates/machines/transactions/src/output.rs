@@ -18,8 +18,8 @@ pub enum Output {
         token: CallId,
         result: Result<Reply, Error>,
     },
-    /// Append these records after all earlier ones, and report [`Input::Persisted`](crate::Input::Persisted). They may be
-    /// split into batches, but no record may reach the log after an earlier one was lost.
+    /// Append these records after all earlier ones, and report [`Input::Persisted`](crate::Input::Persisted). They may
+    /// be split into batches, but no record may reach the log after an earlier one was lost.
     Persist {
         write: WriteId,
         records: Vec<StateRecord>,

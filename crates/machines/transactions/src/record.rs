@@ -25,7 +25,7 @@ use crate::{
 };
 
 const VERSION: u8 = 1;
-/// Keeps a record far below the size of a batch.
+/// The maximum number of participants in one `Enrolled` record. It keeps the record far below the batch size limit.
 const PARTICIPANTS_PER_RECORD_MAX: usize = 1_000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,7 +43,7 @@ pub enum StateRecord {
     Forgotten(TransactionalId),
     /// A no-op. Committing it proves that the writer is still the leader of the log.
     Barrier,
-    /// Precedes the state of a single request's transaction.
+    /// Stores the digest, attempt and receipts of a single-request transaction. It is written before the id's `State`.
     Request {
         id: TransactionalId,
         request: SingleRequest,

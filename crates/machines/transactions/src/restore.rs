@@ -39,8 +39,9 @@ impl CoordinatorLoader {
                 }
                 *known = state;
             }
-            // If the id has no state yet, ignore the record. It precedes a rewrite of the log, and the rewrite contains
-            // the participants again.
+            // The id has no state if the start of the log, with the id's `State` record, was deleted after a snapshot
+            // (`live_records`). Ignore the record then: the snapshot follows later in the log, and lists the
+            // participants again.
             StateRecord::Enrolled { id, participants } => {
                 if let Some((_, known)) = self.ids.get_mut(&id) {
                     known.extend(participants);
@@ -52,8 +53,8 @@ impl CoordinatorLoader {
         }
     }
 
-    /// Starts the coordinator. Each open transaction gets its whole timeout again. `seed` must be random, because producer
-    /// ids are drawn from it.
+    /// Starts the coordinator. Each open transaction gets its whole timeout again. `seed` must be random, because
+    /// producer ids are drawn from it.
     pub fn start(mut self, now: Instant, options: Options, seed: u64) -> Coordinator {
         let mut coordinator = Coordinator::new(now, options, seed);
         for (id, (state, participants)) in self.ids {

@@ -29,7 +29,7 @@ pub struct TransactionalId(pub(crate) Arc<str>);
 )]
 pub struct InvalidId;
 
-/// One incarnation of a transactional id. Each incarnation fences the earlier ones.
+/// The producer id and epoch of one incarnation of a transactional id. Each incarnation fences the earlier ones.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Producer {
     pub id: ProducerId,
@@ -39,7 +39,8 @@ pub struct Producer {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TransactionalIdState {
     pub producer: Producer,
-    /// The previous incarnation, if `producer` continues it. The client may not have learned of the change yet.
+    /// The id and epoch that the same client had before the last epoch bump. They are kept because the client may not
+    /// have learned of the bump yet. `None` if no client may continue from an earlier epoch.
     pub previous: Option<Producer>,
     pub timeout: Duration,
     /// The number of the latest transaction.
@@ -64,7 +65,8 @@ pub enum Phase {
 pub struct SingleRequest {
     pub digest: [u8; 16],
     pub attempt: u64,
-    /// Opaque. Empty until the commit.
+    /// The encoded receipts, which a retry of the request receives. Opaque to the coordinator, and empty until the
+    /// commit.
     pub receipts: Vec<u8>,
 }
 
@@ -167,7 +169,7 @@ impl SingleRequest {
 }
 
 impl Participant {
-    /// Returns the participant's memory, assuming that the set's chunks are half full.
+    /// Estimates the participant's memory, assuming that the set that holds it uses half of its allocated capacity.
     pub(crate) fn bytes(&self) -> usize {
         let name = match &self.target {
             ParticipantTarget::Log(_) => 0,

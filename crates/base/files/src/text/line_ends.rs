@@ -8,8 +8,8 @@ use memchr::{memchr_iter, memchr2, memrchr};
 /// The line-end converter for one stream. The output has the same lines however the stream is split into pieces. The
 /// split affects only whether a CRLF is kept or becomes a line feed.
 ///
-/// The default is for NDJSON, where a CR may also be white space within a value. So a CR ends a line only in three cases:
-/// after a complete object or array, in a blank line, or if all earlier lines ended with a CR.
+/// The default is for NDJSON, where a CR may also be white space within a value. So a CR ends a line only in three
+/// cases: after a complete object or array, in a blank line, or if all earlier lines ended with a CR.
 #[derive(Debug, Default)]
 pub struct LineEnds {
     position: Position,
@@ -41,7 +41,8 @@ enum Position {
 }
 
 impl LineEnds {
-    /// Creates a converter for any text whose first line ends with a CR.
+    /// Creates a converter for text, not necessarily JSON, whose first line is known to end with a bare CR. Every CR
+    /// then ends a line, until a line feed appears in the input.
     pub fn of_returns() -> Self {
         Self {
             has_return: true,
@@ -51,7 +52,8 @@ impl LineEnds {
 
     /// Converts the next piece of the stream. The output is never longer than the input.
     pub fn convert<'a>(&mut self, mut piece: &'a [u8]) -> Cow<'a, [u8]> {
-        // If the previous piece ended in a converted CR, a leading LF completes that CRLF and must not end another line.
+        // If the previous piece ended in a converted CR, a leading LF completes that CRLF and must not end another
+        // line.
         if !piece.is_empty()
             && std::mem::take(&mut self.is_after_return)
             && let Some(rest) = piece.strip_prefix(b"\n")

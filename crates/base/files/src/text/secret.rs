@@ -20,7 +20,7 @@ const ACL_BYTES_MAX: usize = 1024;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum ExposedFileError {
-    /// Every user of the machine.
+    /// The file is accessible to every user of the machine.
     #[error(
         "every user of this machine may use the file (mode {mode:04o}): run chmod 600 on it; \
          for a Kubernetes secret set defaultMode to 0440"

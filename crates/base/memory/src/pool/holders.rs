@@ -10,8 +10,9 @@ use tokio::time::Instant;
 
 use super::Pool;
 
-/// A holder's tenure (its minimum time before eviction) is divided by this if the holder's user has more memory than
-/// the requesting user would have after its reservation.
+/// Shortens a holder's tenure (its minimum time before eviction) by this factor, so that heavy users give way sooner.
+///
+/// It applies if the holder's user has more memory than the requesting user would have after its reservation.
 const TENURE_DIVISOR: u32 = 10;
 
 pub(crate) trait ReclaimSource: Send + Sync {
@@ -91,9 +92,9 @@ impl Pool {
 }
 
 impl Holders {
-    /// Selects a holder to evict, so that `taker` can reserve `bytes`. Among the holders whose tenure has passed, it chooses the
-    /// oldest one of the user who holds the most memory.
-    /// Returns `None` if pending releases already make room.
+    /// Selects a holder to evict, so that `taker` can reserve `bytes`. Among the holders whose tenure has passed, it
+    /// chooses the oldest one of the user who holds the most memory. Returns `None` if pending releases already make
+    /// room.
     pub(super) fn select_for(
         &mut self,
         taker: &Pool,

@@ -12,7 +12,8 @@ pub struct Reservation {
 }
 
 impl Reservation {
-    /// Creates a reservation of bytes that are already counted in the pool's total, and charges them to the handle's user.
+    /// Creates a reservation of bytes that are already counted in the pool's total, and charges them to the handle's
+    /// user.
     pub(super) fn new(pool: &Pool, bytes: usize) -> Self {
         pool.add_held(bytes);
         Self {

@@ -1,4 +1,5 @@
-//! The queue of users who wait for a pool. The user who holds the least memory is first, and only that user may reserve or evict.
+//! The queue of users who wait for a pool. The user who holds the least memory is first, and only that user may reserve
+//! or evict.
 
 use std::fmt;
 use std::sync::atomic::AtomicUsize;
@@ -32,8 +33,8 @@ pub(super) struct WaitQueueEntry<'a> {
 }
 
 impl Pool {
-    /// Returns true if another user who holds less memory is waiting. A large reservation also yields to a user who holds the
-    /// same amount.
+    /// Returns true if another user who holds less memory is waiting. A large reservation also yields to a user who
+    /// holds the same amount.
     pub(super) fn must_yield(&self, is_large: bool) -> bool {
         let waiters = &self.0.pool.waiters;
         let has_priority = |(&(held, _), first): (&Rank, &Self)| {

@@ -13,7 +13,8 @@ mod linux {
 
     use rustix::fs::{MemfdFlags, memfd_create};
 
-    /// Returns an in-memory file with `bytes`, for use as a child's standard input. The child need not read it.
+    /// Returns an in-memory file with `bytes`, for use as a child's standard input. Unlike with a pipe, nothing blocks
+    /// if the child does not read it.
     pub fn standard_input(bytes: &[u8]) -> io::Result<OwnedFd> {
         let mut file = File::from(memfd_create("hark-message", MemfdFlags::CLOEXEC)?);
         file.write_all(bytes)?;
@@ -56,7 +57,8 @@ mod portable {
         None
     }
 
-    /// On macOS, `FIONREAD` on the write end of a pipe gives 0, and the file size has the count.
+    /// Returns how many bytes are in a pipe, given its write end. On macOS, `FIONREAD` reports 0 for the write end, and
+    /// the file size has the count instead.
     pub fn unread_bytes(pipe: &File) -> io::Result<u64> {
         let by_ioctl = rustix::io::ioctl_fionread(pipe).unwrap_or(0);
         Ok(pipe.metadata()?.len().max(by_ioctl))

@@ -17,7 +17,7 @@ pub struct BatchBuilder {
     bytes: Vec<u8>,
     now: Timestamp,
     record_count: u32,
-    /// Set by the first record at the latest.
+    /// The base of the timestamp deltas. The first record sets it, unless [`Self::based_on_now`] already has.
     base_timestamp: Option<Timestamp>,
     max_timestamp: Timestamp,
     producer: Option<Producer>,
@@ -25,7 +25,7 @@ pub struct BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// `now` is the timestamp of records that carry none.
+    /// Creates an empty builder. `now` is the timestamp of records that carry none.
     pub fn new(now: Timestamp) -> Self {
         Self::with_capacity(now, 0, BATCH_BYTES_MAX)
     }

@@ -10,7 +10,7 @@ pub enum Compression {
     None,
     /// 1: gzip, RFC 1952.
     Gzip,
-    /// 2: snappy, in the framing of the xerial library.
+    /// 2: snappy, as one raw block or in the framing of the xerial library.
     Snappy,
     /// 3: the LZ4 frame format.
     Lz4,

@@ -167,7 +167,7 @@ pub(super) struct Fields {
 }
 
 impl Fields {
-    /// Skips the magic byte, which [`size_of_first`] has checked.
+    /// Reads the fields without validating them. Skips the magic byte, which [`size_of_first`] has checked.
     pub(super) fn read(head: &[u8; HEADER_BYTES]) -> Self {
         let mut head = head.as_slice();
         Self {

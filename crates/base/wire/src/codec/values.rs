@@ -208,7 +208,7 @@ impl<F: Format, T: Coded<F>> Coded<F> for Vec<T> {
     }
 }
 
-/// Written ascending, read in any order.
+/// Written in ascending order. Read in any order, unless the format sets [`Format::SORTED_SETS`].
 impl<F: Format, T: Coded<F> + Ord> Coded<F> for SortedSet<T> {
     fn write(&self, to: &mut Writer<F>) {
         to.list(self.iter());

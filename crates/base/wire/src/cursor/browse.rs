@@ -1,4 +1,7 @@
-//! Browse cursors: the position of a paged read in a topic and its predecessors, as an opaque string.
+//! Browse cursors: the position of a paged read in a topic, as an opaque string.
+//!
+//! A topic gets a new id when its mode or partition count changes, and its older records stay under the earlier ids.
+//! The topic under one of these ids is a *generation*, and the earlier generations are its *predecessors*.
 //!
 //! The string is unpadded URL-safe base64 of these bytes:
 //!
@@ -64,8 +67,8 @@ pub struct BrowsedTopic {
 pub struct BrowsePosition {
     pub partition: PartitionIndex,
     pub offset: Offset,
-    /// The timestamp of a record adjacent to the position. It lets a page skip reading the partitions that contribute
-    /// no records to it.
+    /// The timestamp of a record next to the position. Pages are ordered by time, so it shows without a read whether
+    /// the partition can contribute records to the next page.
     pub time: Option<Timestamp>,
 }
 

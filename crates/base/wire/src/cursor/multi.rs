@@ -1,7 +1,7 @@
 //! The cursor of a read that follows several topics. `docs/formats.md` describes its bytes.
 //!
-//! A topic is identified by the first half of its id, so that a cursor for a thousand topics fits into the head of an
-//! HTTP request.
+//! A topic is identified by the first half of its id, so that a cursor for a thousand topics fits within the size limit
+//! for an HTTP request's URL and headers.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -215,7 +215,8 @@ impl From<TopicId> for IdPrefix {
     }
 }
 
-/// Writes the partition numbers only if they are not 0, 1, 2 and so on.
+/// Writes a topic's positions. The partition indexes are omitted if they are 0, 1, 2 and so on. The lowest bit of the
+/// count says whether they are present.
 fn write_positions(to: &mut Writer, positions: &Positions) {
     let last = positions.last().map(|(index, _)| index.0 as usize);
     let is_sparse = last.is_some_and(|last| last >= positions.len());

@@ -68,8 +68,8 @@ pub fn decode_receipts(bytes: &[u8]) -> Option<Vec<Receipt>> {
     Some(receipts.collect())
 }
 
-/// Hashes the contents of a request, independent of its encoding, so that a repeat is recognised through any door. As with
-/// message ids, timestamps are ignored.
+/// Hashes the contents of a request, independent of its encoding, so that a repeat is recognised through any door. As
+/// with message ids, timestamps are ignored.
 pub(super) fn digest(request: &TransactRequest) -> [u8; 16] {
     let mut hash = Context::new(&SHA256);
     let mut add = |field: Option<&[u8]>| {

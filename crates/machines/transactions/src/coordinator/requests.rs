@@ -1,4 +1,4 @@
-//! Decides the requests of producers, operators and participants.
+//! Validates and applies the requests of producers, operators and participants.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -64,7 +64,8 @@ impl Coordinator {
             return self.create(id, timeout, sender);
         };
 
-        // The epoch has changed without the producer's knowledge: a reply was lost, or its transaction timed out.
+        // The producer is behind if it still uses the previous epoch. That happens if the reply with the new epoch was
+        // lost, or if the coordinator bumped the epoch when the producer's transaction timed out.
         let is_behind = current.is_some() && current == state.previous;
         if !is_behind && current.is_some_and(|it| it != state.producer) {
             return Err(Error::Fenced);
@@ -171,8 +172,9 @@ impl Coordinator {
                 return Err(Error::Concurrent(state.serial));
             }
             (EndProtocol::SameEpoch(_), Phase::Open) => self.decide(&end.id, state, end.outcome),
-            // Write a barrier to confirm leadership. A deposed coordinator could mistake the request that ends a later
-            // transaction for a retry.
+            // The request looks like a retry. But if this coordinator is deposed, the request may be for a later
+            // transaction that only the new coordinator knows. So delay the reply behind a barrier record, which only
+            // the current leader can commit.
             (EndProtocol::SameEpoch(_), _) if is_repeated => {
                 self.unwritten.push(StateRecord::Barrier);
                 self.store(&end.id, state, &[]);
@@ -211,17 +213,19 @@ impl Coordinator {
             orphans.remove(enrolled);
         }
         if !orphans.is_empty() {
-            // Write a barrier to confirm leadership. A deposed coordinator would not know the latest transactions.
+            // A deposed coordinator does not know the latest transactions, and would report them as orphans. So delay
+            // the reply behind a barrier record, which only the current leader can commit.
             self.out.persist([StateRecord::Barrier].into());
         }
         RequestOutcome::Done(Reply::Orphans(orphans.into_iter().cloned().collect()))
     }
 }
 
-/// Answers an end request with the previous epoch, whose transaction is already decided.
+/// Answers an `End` request that carries the producer's previous epoch. The transaction of that epoch is already
+/// decided.
 fn end_again(state: &TransactionalIdState, end: &EndRequest) -> Result<RequestOutcome, Error> {
-    // A client that keeps its epoch cannot continue after an abort, so it must be fenced. After a commit it has the
-    // outcome that it requested, so its request may succeed.
+    // A client that uses `SameEpoch` never learns the new epoch from this reply, so after an abort it must be fenced.
+    // If it asks for a commit and the transaction has committed, the request can still succeed.
     let may_succeed = end.protocol == EndProtocol::NextEpoch || end.outcome == Outcome::Commit;
     match state.phase.outcome() {
         Some(outcome) if outcome == end.outcome && may_succeed => {

@@ -1,8 +1,8 @@
 //! Single-request transactions: one client request runs the transaction from start to end.
 //!
-//! The request's id serves as the transactional id. The receipts of a commit are stored under that id, so that retries
-//! get them too. The producer is borrowed from a pool, so that logs do not have to remember a new producer for each
-//! request.
+//! The request's id serves as the transactional id. The receipts of a commit (the partition and offset of each message)
+//! are stored under that id, so that a retry of the request gets the same response. The producer id is borrowed from a
+//! pool, so that partitions do not have to remember a new producer for each request.
 
 use alloc::vec::Vec;
 
@@ -65,7 +65,8 @@ impl Coordinator {
         Ok(RequestOutcome::Later)
     }
 
-    /// Returns the producer of an ended transaction to the pool. After an abort, the request id can be used again.
+    /// Puts the producer of an ended transaction back into the pool, with a new epoch. After an abort, also forgets the
+    /// request id, so that the client can use it again.
     pub(super) fn release(&mut self, id: &TransactionalId, state: TransactionalIdState) {
         let next = self.next_incarnation(state.producer);
         self.spare.push((next, state.serial));
@@ -122,7 +123,7 @@ impl Coordinator {
         Ok(RequestOutcome::Done(Reply::Begun(producer, state.serial)))
     }
 
-    /// Changes a request in memory, and puts its record first in the next write.
+    /// Updates a request in memory, and queues its record. The next `store` writes that record before the id's state.
     fn store_request(&mut self, id: &TransactionalId, request: SingleRequest) {
         self.set_request(id, Some(request.clone()));
         let id = id.clone();

@@ -86,7 +86,9 @@ impl Coordinator {
     }
 
     fn longest_idle(&self, tenant: &Tenant) -> Option<TransactionalId> {
-        // Skip the timers of open transactions and of single requests, which all fire before `first`.
+        // An idle id's timer fires `ID_RETENTION` after its last use, so timers up to `last` belong to ids that have
+        // been idle for at least `ID_IDLE_MIN`. The timers of open transactions and of single requests all fire before
+        // `first`, and are skipped.
         let first = self.now.after(TIMEOUT_MAX + ID_IDLE_MIN);
         let last = self.now.after(ID_RETENTION - ID_IDLE_MIN);
         let timers = self.timers.range((first, TransactionalId("".into()))..);
