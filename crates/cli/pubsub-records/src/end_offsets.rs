@@ -1,4 +1,7 @@
 //! `--until end`: the end offsets of topics at the start of the command.
+//!
+//! A change of mode or partition count gives a topic a new id, and a reader passes through these ids in order. The end
+//! offsets belong to the id that the topic had at the start.
 
 use hark_client::consumer::{Positions, Selection, Topics};
 use hark_client::{Backoff, CallError, Client, Request};
@@ -20,7 +23,7 @@ pub struct EndOffsets {
     phase: Phase,
 }
 
-/// The ends of the topics of one reader, by name.
+/// The end offsets of each topic of one reader, by the topic's name.
 #[derive(Debug, Default)]
 pub struct EndsByTopic(pub SortedMap<String, EndOffsets>);
 
@@ -123,7 +126,7 @@ impl EndOffsets {
         let Some(topic) = topics.cursor(name).map(Cursor::topic) else {
             return false;
         };
-        // After the member moves on to a successor topic, the first response may have no positions yet.
+        // After the member moves on to the topic's next id, the first response may have no positions yet.
         let lacks_position = |index: &u32| {
             let index = PartitionIndex(*index);
             let id = PartitionId { topic, index };

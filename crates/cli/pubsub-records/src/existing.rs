@@ -64,7 +64,8 @@ impl ExistingMessages {
         }
     }
 
-    /// Consumes one occurrence of the message, and returns false if none is left.
+    /// Returns whether the cluster has this message. Each call uses up one of its occurrences, so that identical
+    /// messages are matched one to one.
     pub fn take(&mut self, delivered: &Delivered) -> bool {
         if self.0.is_empty() {
             return false;

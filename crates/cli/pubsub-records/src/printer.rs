@@ -124,8 +124,8 @@ impl Printer {
         Ok(false)
     }
 
-    /// Prints the fetched records before `ends`, and stops early like [`Self::polled`]. The inner error is an error of
-    /// the fetch.
+    /// Prints the fetched records before `ends`, and stops early like [`Self::polled`]. The outer error is a failure to
+    /// print; the inner one is an invalid response, which the caller may retry.
     pub fn fetched(
         &mut self,
         out: &mut Out,

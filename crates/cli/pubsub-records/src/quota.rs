@@ -21,7 +21,7 @@ impl Quota {
         }
     }
 
-    /// Returns the number of messages still expected, or `None` if there is no count or it is reached.
+    /// Returns the number of messages still expected, or `None` if `--count` is not given or is already reached.
     pub fn left(&self) -> Option<u64> {
         self.left.get().filter(|left| *left > 0)
     }

@@ -4,6 +4,9 @@
 //! breaks. In a group, it polls, and commits the messages that the program reading its output has finished (at least
 //! once). With `--exec` it runs a command for each message. One [`TopicReader`] reads one topic, or several with a
 //! [`combined`] poll. A server of an earlier release needs a reader [for each topic](per_topic).
+//!
+//! A topic that changes its mode or partition count gets a new id. The topic under its new id is the *successor* of the
+//! old one, its *predecessor*. A group reads the successor only after it has committed all of the predecessor.
 
 mod args;
 mod batches;
@@ -64,7 +67,8 @@ use crate::topic_prompt::prompt_topic;
 use crate::unavailable::UnavailableTopics;
 
 const CLUSTER_TIME_TIMEOUT: Duration = Duration::from_secs(2);
-/// The grace period for commands and workers after a signal. Most init systems kill a service after 30 seconds.
+/// The time that `--exec` commands, `--post` requests and the program that reads the output get to finish after a
+/// signal. Most init systems kill a service after 30 seconds.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(25);
 /// The time limit for the final commit and for leaving the group.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -79,7 +79,7 @@ impl UnavailablePartitions {
         }
     }
 
-    /// Describes the partitions that are still unavailable, for the final message.
+    /// Describes the partitions that are still unavailable, for the report when the command exits.
     pub fn missing(&self) -> Option<String> {
         let is_missing = !self.now.is_empty();
         is_missing.then(|| format!("messages are missing from {}", named(&self.now)))
@@ -144,7 +144,7 @@ impl UnavailableTopics {
         all.for_each(UnavailablePartitions::warn_if_due);
     }
 
-    /// Describes the partitions of one topic that are still unavailable, for the final message.
+    /// Describes the unavailable partitions of the first topic that has any, for the report when the command exits.
     pub(crate) fn missing(&self) -> Option<String> {
         let mut named = self.named.values();
         let first = named.find_map(|it| Some(format!("{}{}", it.prefix, it.missing()?)));

@@ -14,7 +14,7 @@ use tls::{Fingerprint, Identity, TlsError, TrustRoots};
 pub struct Access {
     /// The login sent with each request.
     pub login: Option<Login>,
-    /// The source of `login`, if it can be reloaded.
+    /// The file that `login` was read from, if any. It is read again when a server rejects the login.
     pub login_file: Option<Arc<dyn LoginFile>>,
     /// If true, logins in server URLs are ignored. If false, they take precedence over `login`.
     pub overrides_url_login: bool,

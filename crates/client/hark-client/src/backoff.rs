@@ -61,7 +61,7 @@ impl Backoff {
         std::mem::replace(&mut self.pause, next)
     }
 
-    /// Counts the time limit from `begun` instead of the first failure.
+    /// Makes the time limit count from `begun` instead of from the first failure.
     pub fn since(self, begun: Instant) -> Self {
         Self {
             since: Some(begun),

@@ -1,8 +1,8 @@
 //! Groups records into batches with sequence numbers, in one queue per partition. Does no I/O.
 //!
-//! Records that arrive while a batch is in flight accumulate in the next batch. So batches grow with latency, and a
-//! lone record is sent at once. Only full batches are pipelined: the server appends them in sequence order and
-//! deduplicates retries.
+//! A batch is *open* while it accepts records, and *closed* once it is encoded. Records that arrive while a batch is in
+//! flight accumulate in the open batch. So batches grow with latency, and a lone record is sent at once. Only full
+//! batches are pipelined: the server appends them in sequence order and deduplicates retries.
 
 mod repartition;
 mod with_id;
@@ -70,12 +70,12 @@ pub enum RecordError {
 #[derive(Debug)]
 pub struct Batcher {
     settings: BatchSettings,
-    /// The partition for all records, regardless of their keys.
+    /// If set, the partition that receives all records, regardless of their keys.
     fixed: Option<PartitionIndex>,
     spread: RoundRobinPartitioner,
     recipients: Option<Recipients>,
     queues: SortedMap<PartitionIndex, PartitionQueue>,
-    /// The partition of the last batch sent, for round-robin.
+    /// The partition of the batch that `next` returned last. The search for the following batch starts after it.
     last: PartitionIndex,
     bytes: usize,
     /// The topic's new partition count, if it has grown. It takes effect once no batch is in flight.
@@ -88,8 +88,8 @@ struct PartitionQueue {
     open: Option<OpenBatch>,
     full: VecDeque<ClosedBatch>,
     in_flight: usize,
-    /// True once a batch has been acknowledged. Until then nothing is pipelined, because the server accepts any
-    /// sequence number from a new producer.
+    /// True once a batch with a sequence number has been acknowledged. Until then nothing is pipelined: the server
+    /// accepts any sequence number from a new producer, so a later batch could overtake the first.
     is_known: bool,
     /// True if the batch in flight has a message id. Such a batch has no sequence number that would keep it in order,
     /// so it must be the partition's only batch in flight.
@@ -113,7 +113,7 @@ pub struct ClosedBatch {
     pub partition: PartitionIndex,
     /// The batch in wire format, or as JSON if it is a single record with a message id.
     pub bytes: Bytes,
-    /// The numbers that the caller gave its records, such as input line numbers.
+    /// The numbers that the caller gave this batch's records in [`Batcher::push`], such as input line numbers.
     pub lines: Arc<Ranges>,
     /// The total size of the payloads.
     pub message_bytes: usize,
@@ -140,13 +140,14 @@ impl Batcher {
         }
     }
 
-    /// Seals all later payloads for these recipients, with a new key for each batch.
+    /// Seals (encrypts) the payloads of all later records for these recipients, with a new key for each batch.
     pub fn seal_for(&mut self, recipients: Recipients) {
         self.close_all();
         self.recipients = Some(recipients);
     }
 
-    /// Adds a record under the caller's number `line`. A rejected record is not added to any batch.
+    /// Adds a record. `line` is a number by which the caller identifies the record in [`ClosedBatch::lines`]. A
+    /// rejected record is not added to any batch.
     pub fn push(&mut self, line: u64, record: &Record) -> Result<(), RecordError> {
         let partition = self.partition_of(record);
         let queue = self.queues.entry(partition);

@@ -13,7 +13,7 @@ pub struct BrowseOptions {
     pub oldest_first: bool,
     /// The start of the first page: `earliest`, `latest`, an offset, an age, a date, a time or `@milliseconds`.
     pub from: Option<String>,
-    /// The `next` of the previous page. It takes precedence over `from`.
+    /// The `next` field of the previous page. It takes precedence over `from`.
     pub cursor: Option<String>,
     /// The partitions to read. Empty means all.
     pub partitions: Vec<u32>,

@@ -130,7 +130,8 @@ impl CallError {
         }
     }
 
-    /// These errors have status 503, but last until a topic is deleted or a limit is raised.
+    /// Returns whether the cluster has reached its limit of topics or partitions. These errors have status 503, but a
+    /// retry is pointless: they last until a topic is deleted or the limit is raised.
     fn is_topic_limit(&self) -> bool {
         matches!(
             self.code(),
@@ -196,7 +197,8 @@ impl CallError {
         Self::Lost(innermost(error))
     }
 
-    /// Converts the error event that ends a stream. It has no HTTP status, so one is derived from its code.
+    /// Converts the error event that ends a stream. The event has no HTTP status, so the status is derived from the
+    /// error code.
     pub fn ended(error: ErrorBody) -> Self {
         use ErrorCode::*;
         let status = match ErrorCode::parse(&error.code) {

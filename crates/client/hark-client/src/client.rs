@@ -41,8 +41,8 @@ pub(crate) type Call<'a, T> = BoxFuture<'a, Result<T, CallError>>;
 pub struct Client {
     pub(crate) credentials: Arc<Credentials>,
     pub(crate) servers: Arc<Mutex<Servers>>,
-    /// A lock that allows only one request to be hedged at a time. Without it, a slow cluster would receive every
-    /// request twice.
+    /// A lock that allows only one request at a time to be hedged, which means sent to a second server as well. Without
+    /// it, a slow cluster would receive every request twice.
     pub(crate) hedging: Arc<tokio::sync::Mutex<()>>,
     pub(crate) wait_limit: Arc<Mutex<Option<WaitLimit>>>,
     pub(crate) probe_timeout: Arc<ProbeTimeout>,
@@ -70,7 +70,7 @@ impl Client {
         })
     }
 
-    /// Returns the configured servers, without the discovered ones.
+    /// Returns the servers that the client was created with, without those discovered from the cluster.
     pub fn named(&self) -> Vec<ServerUrl> {
         self.servers.lock().named()
     }
@@ -230,7 +230,7 @@ impl Client {
         }
     }
 
-    /// Fetches the cluster's server list for failover. A failure is ignored: the configured servers remain.
+    /// Fetches the cluster's server list for failover. If that fails, the known servers remain in the list.
     pub fn learn(&self) -> BoxFuture<'_, ()> {
         Box::pin(self.refresh_servers())
     }
@@ -283,7 +283,7 @@ impl Client {
     }
 
     /// Spawns the refresh task, which ends when it holds the last clone of the client. There must be only one such
-    /// task, because two would keep each other alive.
+    /// task: two would each hold a clone, and so neither would ever end.
     fn spawn_refresh_task(&self) {
         let client = self.clone();
         tasks::spawn(async move {
@@ -299,7 +299,7 @@ impl Client {
         });
     }
 
-    /// Verifies that a discovered server belongs to the same cluster.
+    /// Verifies that a discovered server belongs to the same cluster as the configured servers.
     async fn verify(&self, server: &Server) -> Result<(), CallError> {
         if !server.is_unverified {
             return Ok(());

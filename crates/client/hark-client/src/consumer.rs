@@ -3,9 +3,9 @@
 //! Applications use [`Consumer`], [`GroupConsumer`] and [`MultiTopicConsumer`]. The other items are their building
 //! blocks, for programs that need their own flow control, such as `hark sub`.
 //!
-//! Every member of a group has the same three parts. [`GroupMember`] is the state machine of the protocol, and
-//! [`MemberDriver`] sends its requests. An [`OffsetTracker`] holds the fetched records, and decides up to which offsets they
-//! can be committed.
+//! A member of a group consists of three components. [`GroupMember`] is the state machine of the protocol, and
+//! [`MemberDriver`] sends its requests. An [`OffsetTracker`] holds the fetched records, and decides up to which offsets
+//! they can be committed.
 
 mod driver;
 mod fetch;
@@ -47,7 +47,7 @@ use crate::{Client, Gap};
 pub const POLL_WAIT: Duration = Duration::from_secs(20);
 /// The wait time of a poll that must return soon: the first poll, a retry, or a poll that precedes a commit.
 pub const POLL_WAIT_BRIEF: Duration = Duration::from_millis(300);
-/// The maximum number of gaps that a consumer keeps if the application does not collect them.
+/// The maximum number of gaps (skipped offset ranges) that a consumer keeps until the application calls `take_gaps`.
 const GAPS_MAX: usize = 1024;
 
 /// The position at which a consumer starts.
@@ -70,7 +70,7 @@ pub struct ConsumerBuilder {
     client: Client,
     topic: String,
     start: Option<Start>,
-    /// Overrides `start`.
+    /// The start position that `last` or `last_per_key` has set. It overrides `start`.
     last: Option<LastMessages>,
     filter: Option<KeyFilter>,
     retry_for: Duration,
@@ -123,7 +123,7 @@ impl ConsumerBuilder {
         self
     }
 
-    /// Returns the parameter `from`.
+    /// Returns the start position as the value of the query parameter `from`.
     fn start_query(&self, default: &Start) -> String {
         match self.last {
             Some(LastMessages::Count(count)) => format!("last:{count}"),

@@ -23,8 +23,8 @@ pub(crate) struct Credentials {
     access: Access,
     uses_tls: bool,
     current: Mutex<CurrentCredentials>,
-    /// The lock is held while the function runs, so that requests that were refused at the same time share one new
-    /// token.
+    /// The application's token callback, if any. The lock is held while it runs, so that requests that were refused at
+    /// the same time share one new token.
     token_function: OnceLock<tokio::sync::Mutex<TokenFunction>>,
 }
 
@@ -103,7 +103,8 @@ impl Credentials {
         Ok(())
     }
 
-    /// Reloads the files, and returns whether the credentials are newer than the `refused` generation.
+    /// Reloads the login file and the certificates, and returns whether the credentials are newer than the `refused`
+    /// generation.
     fn renew(&self, refused: Generation) -> bool {
         let login = self.access.login_file.as_ref().and_then(|file| file.read());
         let certificates = self.access.fingerprint();
@@ -192,8 +193,8 @@ impl Client {
         }
     }
 
-    /// Returns true if `error` ended this stream because its credentials were rejected, and those credentials have
-    /// since been replaced.
+    /// Returns whether a stream that ended with `error` can be reopened with newer credentials than it was opened with.
+    /// If the error rejects the credentials, this reloads their files first.
     pub fn has_renewed(&self, stream: &Response, error: &CallError) -> bool {
         let generation = stream.extensions().get();
         is_about_credentials(error) && generation.is_some_and(|it| self.credentials.renew(*it))

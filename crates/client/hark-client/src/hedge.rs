@@ -1,8 +1,8 @@
 //! Hedged requests (Dean and Barroso, "The Tail at Scale").
 //!
 //! A node that is partitioned from the cluster accepts requests and fails them only after ten seconds. So after one
-//! second an idempotent request is also sent to the next server, and the first response wins. A large request is not hedged
-//! while it may still be crossing a slow link.
+//! second an idempotent request is also sent to the next server, and the first response wins. A large request is not
+//! hedged while it may still be uploading over a slow network.
 
 use std::time::Duration;
 
@@ -19,7 +19,8 @@ use crate::url::ServerUrl;
 const HEDGE_DELAY: Duration = Duration::from_secs(1);
 
 impl Client {
-    /// Sends a hedged request and decodes the first response. Several servers may execute it, so it must be idempotent.
+    /// Sends a request, also to further servers if the first is slow, and decodes the first response. Several servers
+    /// may execute the request, so it must be idempotent.
     pub async fn call_hedged<T: DeserializeOwned>(
         &self,
         request: &Request,

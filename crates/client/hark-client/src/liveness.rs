@@ -1,4 +1,4 @@
-//! Distinguishes a hung server, whose connections stay open but never respond, from a slow link.
+//! Distinguishes a hung server, whose connections stay open but never respond, from a slow network link.
 
 use std::future::Future;
 use std::time::Duration;
@@ -17,15 +17,17 @@ const PROBE_AFTER: Duration = Duration::from_secs(1);
 const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(8);
 const PROBE_TIMEOUT_MIN: Duration = Duration::from_millis(1500);
 const PROBE_TIMEOUT_MAX: Duration = Duration::from_secs(24);
-/// The ratio of a probe's timeout to the measured latency. It allows for lost packets.
+/// The ratio of a probe's timeout to the measured latency. The margin leaves time to retransmit lost packets.
 const LATENCIES: u32 = 4;
-/// The maximum number of other servers that are probed to measure the link's latency.
+/// The maximum number of other servers that are probed to measure the network's latency.
 const WITNESSES_MAX: usize = 8;
-/// The highest probe latency at which the link counts as idle. An upload that saturates the link causes a longer delay.
+/// The highest probe latency at which the network link counts as idle. An upload that saturates the link causes a
+/// longer delay.
 const IDLE_LINK_LATENCY: Duration = Duration::from_millis(80);
-/// The throughput of the slowest supported link (64 kbit/s), in bytes per second.
+/// The throughput of the slowest supported network link (64 kbit/s), in bytes per second.
 const SLOW_LINK_BYTES: usize = 8_000;
-/// The number of requests that are assumed to share the link. It equals the number that a producer sends concurrently.
+/// The number of requests that are assumed to share the network link. It equals the number that a producer sends
+/// concurrently.
 const UPLOADS_AT_ONCE: u32 = 16;
 
 /// The adaptive timeout of health probes: four times their latency, with exponential backoff after a timeout.
@@ -94,8 +96,10 @@ impl Client {
         while !self.is_alive(server, PROBE_TIMEOUT_MAX).await {}
     }
 
-    /// Waits for `timeout`, and then for a multiple of the latency of the other servers. If `server` is still silent after
-    /// that, a slow link is not the cause.
+    /// Waits for `timeout`, and then until another server answers a probe.
+    ///
+    /// The total wait is at least [`LATENCIES`] times that probe's latency. If `server` is still silent then, a slow
+    /// network is not the cause.
     async fn until_outpaced(&self, server: &ServerUrl, timeout: Duration) {
         sleep(timeout).await;
         let others = self.servers.lock().others(server);
@@ -111,7 +115,8 @@ impl Client {
         sleep((latency * LATENCIES).saturating_sub(timeout + latency)).await;
     }
 
-    /// Returns whether the link is fast and idle enough to send a second copy of `request`, to `server`.
+    /// Returns whether `request` may be sent a second time, to `server`: either its body is small, or a probe shows
+    /// that the network link is fast and idle.
     pub(crate) async fn has_room_for(&self, request: &Request, server: &ServerUrl) -> bool {
         request.body_bytes() <= SLOW_LINK_BYTES || self.is_alive(server, IDLE_LINK_LATENCY).await
     }

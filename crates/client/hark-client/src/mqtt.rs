@@ -1,4 +1,4 @@
-//! Publishing to MQTT names, and the administration of MQTT sessions and retained messages.
+//! Publishing to MQTT topic names ("MQTT names"), and the administration of MQTT sessions and retained messages.
 
 use http_api::{MqttNameRequest, MqttSessionRequest, RecordAnswer};
 

@@ -12,8 +12,8 @@ use crate::{CallError, Client, Request};
 pub struct Overview {
     /// The cluster id, or `None` until the cluster has formed.
     pub cluster: Option<String>,
-    /// The client addresses of the nodes, as `host:port`. An edge node lists only itself, and hubs do not list edge
-    /// nodes.
+    /// The client addresses of the nodes, as `host:port`. An edge node lists only itself, and the other nodes (hubs) do
+    /// not list edge nodes.
     pub servers: Vec<String>,
     /// The server's time in milliseconds since 1970. The first release does not send it.
     pub time: Option<i64>,

@@ -86,7 +86,8 @@ impl ProducerBuilder {
         self
     }
 
-    /// Sends all messages to this partition. By default the key selects it, and messages without a key are spread.
+    /// Sends all messages to this partition. By default the key selects it, and messages without a key are spread over
+    /// all partitions.
     pub const fn partition(mut self, partition: u32) -> Self {
         self.partition = Some(PartitionIndex(partition));
         self

@@ -41,7 +41,7 @@ pub struct ProxyError {
     pub kind: ProxyErrorKind,
     /// The delay requested by `Retry-After`.
     pub retry_after: Option<Duration>,
-    /// Whether a change may have been applied, by this attempt or an earlier one.
+    /// Whether a request other than GET may have taken effect, in this attempt or an earlier one.
     pub(crate) is_outcome_unknown: bool,
     server: String,
     /// The target of a redirect, or the title of the page.
@@ -108,7 +108,7 @@ impl ProxyError {
         self.status.is_server_error() && self.kind != ProxyErrorKind::NoUpstream
     }
 
-    /// Returns whether a change may have been applied in spite of this error.
+    /// Returns whether a request other than GET may have taken effect in spite of this error.
     pub const fn is_outcome_unknown(&self) -> bool {
         self.is_outcome_unknown
     }

@@ -45,15 +45,17 @@ impl Client {
             .await
     }
 
-    /// Deletes a queue or a consumer group. A queue must have no leases and no waiting takes, and a consumer group must
-    /// have no members.
+    /// Deletes a queue or a consumer group. A queue must have no leases and no worker that waits for messages, and a
+    /// consumer group must have no members.
     pub async fn delete_group(&self, name: &str) -> Result<(), Error> {
         let request = Request::group(name, Request::delete, &[]);
         self.administer::<DeletedAnswer>(request).await.map(drop)
     }
 
-    /// Returns up to `max` of a queue's open messages, oldest first. `state` is `ready`, `blocked`, `leased`, `waiting`
-    /// or `failed`, and `after` is the `next` of the previous page.
+    /// Returns up to `max` of a queue's open messages (read from the topic, but not done), oldest first.
+    ///
+    /// `state` is `ready`, `blocked`, `leased`, `waiting` or `failed`, and `after` is the `next` field of the previous
+    /// page.
     pub async fn queue_messages(
         &self,
         name: &str,
@@ -90,7 +92,8 @@ impl Client {
             .await
     }
 
-    /// Discards the selected messages, up to 1,000 per call. The messages must be open or failed, and not leased.
+    /// Discards the selected messages, up to 1,000 per call. The messages must be failed or open (read from the topic,
+    /// but not done), and not leased.
     pub async fn discard_messages(
         &self,
         name: &str,

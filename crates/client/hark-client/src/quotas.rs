@@ -19,8 +19,8 @@ impl Client {
         Ok(self.call(&request).await?)
     }
 
-    /// Returns the budgets of the node that responds, and how much of them `user` holds there. If `user` is `None`,
-    /// reports the users who hold the most.
+    /// Returns the resource limits of the node that responds, and how much of each `user` uses there. If `user` is
+    /// `None`, reports the users who use the most.
     pub async fn quota_usage(&self, user: Option<&str>) -> Result<QuotaUsage, Error> {
         let request = Request::get(&["admin", "quotas", "usage"]).query_opt("user", user);
         Ok(self.call(&request).await?)

@@ -4,7 +4,7 @@ use std::fmt;
 
 use sorted::SortedMap;
 
-/// A set of numbers whose memory use depends on the number of contiguous runs.
+/// A set of numbers, stored as *runs* of consecutive numbers. Its memory use depends only on the number of runs.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Ranges {
     /// The first and last number of each run. Adjacent runs are always merged.

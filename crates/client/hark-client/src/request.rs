@@ -33,10 +33,10 @@ pub struct Request {
     long_path: Option<Vec<String>>,
     headers: Vec<(&'static str, String)>,
     body: Bytes,
-    /// `None` for streams.
+    /// The time to wait for the response to begin, and for each further chunk of it. `None` for streams.
     timeout: Option<Duration>,
     pub(crate) wait: Duration,
-    /// Whether the request is idempotent.
+    /// Whether the request may be retried after an attempt that the server may have executed.
     pub is_idempotent: bool,
     /// Whether the request or its response contains a password or a token.
     pub(crate) has_secret: bool,
@@ -164,7 +164,7 @@ impl Request {
         self
     }
 
-    /// Marks the response as an endless stream, which has no timeout.
+    /// Marks the response as an endless stream. Only the wait for its headers has a timeout.
     pub fn streams(mut self) -> Self {
         self.timeout = None;
         self

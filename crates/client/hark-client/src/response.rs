@@ -35,7 +35,7 @@ pub(crate) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, CallError> {
 }
 
 impl Client {
-    /// Reads a response body. It continues for as long as data keeps arriving.
+    /// Reads a response body. The request's timeout applies to each chunk, not to the whole body.
     pub(crate) async fn read_body(
         &self,
         mut response: Response,

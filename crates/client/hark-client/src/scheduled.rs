@@ -129,7 +129,8 @@ impl Client {
         Ok(self.call(&request).await?)
     }
 
-    /// Cancels a scheduled message, so that it is never delivered. Fails with `unknown_message` if it is too late.
+    /// Cancels a scheduled message, so that it is never delivered. Fails with `unknown_message` if the message is no
+    /// longer scheduled.
     pub async fn cancel_scheduled(&self, topic: &str, id: &str) -> Result<(), Error> {
         let request = Request::delete(&["topics", topic_name(topic)?.as_str(), "scheduled", "-"]);
         self.call::<DeletedAnswer>(&request.query("id", id)).await?;

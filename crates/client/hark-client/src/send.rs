@@ -31,7 +31,7 @@ impl Client {
             return Ok(response);
         }
         let headers = std::mem::take(response.headers_mut());
-        // An error page may never end.
+        // Limit the total time, because the body of an error page may never end.
         let body = timeout(STREAM_TIMEOUT, self.read_body(response, request)).await;
         let body = body.ok().and_then(Result::ok).unwrap_or_default();
         let error = CallError::from_response(server, status, &headers, &body);
@@ -42,8 +42,8 @@ impl Client {
         Err(error)
     }
 
-    /// Sends a request to an `http://` URL that contains a login. The first attempt omits the login. It is sent only if
-    /// a proxy challenges for it, and never to a node.
+    /// Sends a request to an `http://` URL that contains a login. The first attempt omits the login. The login is sent
+    /// only if a proxy then demands it with status 401, and never if a Hark node does.
     async fn send_to_proxy(
         &self,
         server: &ServerUrl,

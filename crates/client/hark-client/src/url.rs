@@ -79,7 +79,8 @@ impl ServerUrl {
         Self { alias, ..self }
     }
 
-    /// Returns `host:port`, or `***` if that may be a part of a password.
+    /// Returns `host:port`, without the port if it is the scheme's default. Returns `***` if the host may be a fragment
+    /// of a password.
     pub fn place(&self) -> &str {
         if self.alias.as_deref() == Some(HIDDEN_SERVER) {
             return MASK;

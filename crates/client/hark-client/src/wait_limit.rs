@@ -27,7 +27,8 @@ impl Client {
         limit.map_or(wanted, |it| it.wait.min(wanted))
     }
 
-    /// Lowers the limit if a proxy timed out within the duration of a long poll.
+    /// Shortens later long polls if a proxy timed out before this poll's wait was over. They then last half as long as
+    /// the proxy waited.
     pub(crate) fn limit_waits(&self, request: &Request, took: Duration, error: &CallError) {
         let is_timeout =
             matches!(error, CallError::Proxy(it) if it.kind == ProxyErrorKind::UpstreamTimeout);

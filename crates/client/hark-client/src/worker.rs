@@ -1,4 +1,6 @@
 //! The worker of a queue. It leases individual messages, and then acks, nacks, releases, extends or rejects each lease.
+//!
+//! A *take* is the request that leases messages. An *answer* is a request that sends a [`Verdict`] for leases.
 
 mod handler;
 
@@ -48,16 +50,17 @@ pub struct LeasedMessage {
     pub message: ReceivedMessage,
     /// The number of this attempt, from 1.
     pub attempt: u32,
-    /// The lease to answer for.
+    /// The lease to pass to [`Worker::ack`] or to the other methods that answer for the message.
     pub lease: Lease,
 }
 
-/// One delivery of one message.
+/// A worker's exclusive, time-limited right to process one delivery of a message.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Lease {
     /// Opaque text that identifies the delivery.
     pub id: String,
-    /// The time from the take until the message is delivered again, unless the worker answers.
+    /// The time from the delivery until the queue delivers the message again, unless the worker acks it or sends
+    /// another [`Verdict`].
     pub duration: Duration,
 }
 
@@ -83,8 +86,8 @@ pub enum Verdict {
 }
 
 impl Client {
-    /// Creates a worker for `queue`, which reads `topic`. The first take creates the queue, even if the topic does not
-    /// exist yet.
+    /// Creates a worker for `queue`, which reads `topic`. The first request for messages creates the queue, even if the
+    /// topic does not exist yet.
     pub fn worker(&self, topic: &str, queue: &str) -> Worker {
         let take = TakeRequest {
             topic: topic.to_owned(),
@@ -108,7 +111,7 @@ impl Worker {
         self
     }
 
-    /// Sets the start position of a queue that the first take creates. The default is [`Start::Earliest`].
+    /// Sets the start position of the queue, in case this worker creates it. The default is [`Start::Earliest`].
     pub fn start(mut self, start: Start) -> Self {
         Arc::make_mut(&mut self.take).from = Some(start.to_query());
         self
@@ -120,7 +123,8 @@ impl Worker {
         self
     }
 
-    /// Sets how long an outage may last before a take or an answer fails. By default they retry forever.
+    /// Sets how long an outage may last before a request for messages, an ack or another answer fails. By default they
+    /// retry forever.
     pub const fn retry_for(mut self, time: Duration) -> Self {
         self.retry_for = time;
         self
@@ -170,7 +174,8 @@ impl Worker {
         Request::post(&["take"]).json(&take).waits(wait)
     }
 
-    /// Returns the offsets that were deleted before the queue finished them. Each gap is reported to one worker, once.
+    /// Returns the offset ranges whose messages were deleted from the topic before the queue finished them. Each gap is
+    /// reported to one worker, once.
     pub fn take_gaps(&self) -> Vec<Gap> {
         std::mem::take(&mut self.gaps.lock())
     }
@@ -211,7 +216,7 @@ impl Worker {
         self.answer_one(lease, Verdict::Release).await
     }
 
-    /// Lets a lease end `duration` from now.
+    /// Restarts a lease's timer, so that the lease expires `duration` from now.
     pub async fn extend(&self, lease: &Lease, duration: Duration) -> Result<(), Error> {
         self.answer_one(lease, Verdict::Extend(Some(duration)))
             .await

@@ -79,7 +79,8 @@ impl LineMap {
         self.messages
     }
 
-    /// Returns the lines of a message. Message 0 is in line 0.
+    /// Returns the input lines of the message with this number, counted from 1. Number 0 stands for "before the first
+    /// message", and maps to line 0.
     pub fn lines(&self, message: u64) -> LineSpan {
         let after = self.spans.partition_point(|(at, _)| *at <= message);
         match after.checked_sub(1).and_then(|index| self.spans.get(index)) {

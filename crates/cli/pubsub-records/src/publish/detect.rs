@@ -47,8 +47,8 @@ pub(super) fn starts_with_json_line(head: &[u8]) -> bool {
     matches!(line, [b'{' | b'[', ..]) && serde_json::from_slice::<IgnoredAny>(line).is_ok()
 }
 
-/// Reads into `head` up to the first line feed. Carriage returns count as line ends only if the text has no line feeds.
-/// Otherwise they are part of their line.
+/// Reads into `head` up to the first line feed. Returns `Some` if the text has no line feeds and its lines end with
+/// carriage returns instead. Otherwise carriage returns are part of their line.
 pub(super) fn detect_line_ends(
     input: &mut impl Read,
     head: &mut Vec<u8>,

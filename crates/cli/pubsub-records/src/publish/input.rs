@@ -1,7 +1,7 @@
 //! Reads the input of `hark pub`: lines, NDJSON, multi-line JSON or CSV, in UTF-8 or UTF-16.
 //!
-//! Standard input is read on its own thread, because reading blocks. The user is warned about any input other than
-//! plain UTF-8 lines. `--raw` disables the detection.
+//! The input is read on its own thread, because reading blocks. The user is warned about input that may not be
+//! published as expected, such as UTF-16 or multi-line JSON. `--raw` disables the detection of formats and encodings.
 
 use std::fs::File;
 use std::io::{ErrorKind, Read, Seek as _, SeekFrom};

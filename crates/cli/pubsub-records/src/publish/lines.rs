@@ -1,8 +1,8 @@
 //! Converts input lines into records.
 //!
 //! A leading byte order mark and the carriage returns of Windows line ends are removed, unless `--raw` is given. A
-//! blank line is normally an empty message. That does not apply in NDJSON, or with options that need a key or JSON in
-//! each line.
+//! blank line is normally an empty message. It is skipped in NDJSON, and with options that need a key or JSON in each
+//! line.
 
 use std::io::{ErrorKind, Read};
 
@@ -16,7 +16,8 @@ use super::LineOptions;
 use super::chunk::{Chunk, LineSpan, line_error};
 use super::input::BYTE_ORDER_MARK;
 
-/// The size of a read buffer, which its records share. A longer line gets a larger buffer.
+/// The size of a read buffer. The records that are read into it refer to its bytes without copying them. A longer line
+/// gets a larger buffer.
 const BLOCK_BYTES: usize = 256 * 1024;
 /// The minimum free space for a read. If less is free, a new buffer is allocated.
 const READ_BYTES_MIN: usize = 64 * 1024;

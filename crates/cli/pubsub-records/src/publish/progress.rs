@@ -21,13 +21,14 @@ pub(super) struct Progress {
     has_more: bool,
     /// The length of the acknowledged prefix of the input, in messages.
     pub complete: u64,
-    /// The acknowledged lines after that prefix.
+    /// The numbers of the acknowledged messages after the first unacknowledged one.
     ahead: Ranges,
     /// The payload size of all acknowledged lines.
     pub bytes: u64,
     /// The number of lines that the node acknowledged as duplicates of an earlier attempt.
     pub recognised: u64,
-    /// The batches in flight, by their first line.
+    /// The message numbers of each batch that is in flight or has failed with an unknown outcome, keyed by the first of
+    /// them.
     open: SortedMap<u64, Arc<Ranges>>,
     acks: Option<File>,
 }
@@ -88,14 +89,15 @@ impl Progress {
         self.complete + self.ahead.count()
     }
 
-    /// Returns the lines that were sent without a response, and so may or may not be stored.
+    /// Returns the numbers of the messages that were sent without a conclusive response, and so may or may not be
+    /// stored.
     pub(super) fn uncertain(&self) -> Ranges {
         let mut lines = Ranges::default();
         self.open.values().for_each(|batch| lines.extend(batch));
         lines
     }
 
-    /// Returns the lines that were read and are certainly not stored.
+    /// Returns the numbers of the messages that were read and are certainly not stored.
     pub(super) fn missing(&self) -> Ranges {
         let mut known = self.uncertain();
         known.extend(&self.ahead);

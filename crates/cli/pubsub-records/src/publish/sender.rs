@@ -186,8 +186,8 @@ struct Sender<'a> {
     sealing: Option<SealingKeys>,
     fields: FieldNames,
     in_flight: FuturesUnordered<LocalBoxFuture<'a, Delivery>>,
-    /// The batches that were refused because the topic has changed. They wait until the other batches in flight have
-    /// finished.
+    /// The batches that were refused because the topic has changed its mode or partitions. Their records are queued
+    /// again once no batch is in flight.
     refused: Vec<ClosedBatch>,
     lines: &'a mut Receiver<Outcome<Chunk>>,
     read: u64,
@@ -220,7 +220,8 @@ impl Sender<'_> {
         }
     }
 
-    /// Sends the batches that are ready. A partial batch is held back only while more input is already waiting.
+    /// Sends the batches that are ready. A partial batch waits while more input can be added at once, or while another
+    /// batch of its partition is in flight.
     fn send(&mut self) {
         let all = self.ended || self.lines.is_empty() || !self.has_capacity();
         while self.in_flight.len() < SENDS_MAX

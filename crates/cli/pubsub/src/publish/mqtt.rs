@@ -1,4 +1,5 @@
-//! `hark pub` with an MQTT name. The node publishes as an MQTT client would, so claims and the rules for names apply.
+//! `hark pub` with an MQTT name. The node publishes as an MQTT client would, so the name must be valid in MQTT, and a
+//! topic that has claimed the name stores the message.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;

@@ -59,7 +59,10 @@ pub(super) async fn read(
     Ok(Ok(()))
 }
 
-/// Starts a fetch. A backlog fetch holds one of the few permits that all topics share, so it must not long-poll.
+/// Starts a fetch.
+///
+/// If `is_backlog` is true, the response may be large, so the fetch needs one of the few permits that all topics share.
+/// It then does not long-poll, which would keep the permit from other topics.
 fn fetch(reader: &TopicReader, topic: &TopicName, position: Position, is_backlog: bool) -> Fetch {
     let request = FetchRequest {
         topic: topic.clone(),

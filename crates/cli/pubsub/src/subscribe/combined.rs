@@ -37,7 +37,8 @@ enum Plan {
     Read(Selection, Option<EndsByTopic>),
 }
 
-/// Reads until stopped. Returns `None` if the server needs a reader for each topic.
+/// Reads until stopped. Returns `None` if the server is too old to poll several topics at once, so that the caller must
+/// start a reader for each topic.
 pub(super) async fn run(subscription: &Subscription) -> Outcome<Option<()>> {
     let args = &subscription.args;
     let client = &subscription.client;
@@ -200,7 +201,8 @@ async fn has_earlier_coordinator(client: &Client, member: &Membership) -> bool {
     let describe = Request::group(&member.group, Request::get, &[]);
     let is_unavailable = |it: CallError| it.code() == Some(ErrorCode::CoordinatorUnavailable);
     error_of(&commit).await.is_some_and(is_unavailable)
-        // A fallback coordinator also describes groups during an outage, so the nodes' releases are checked too.
+        // While the coordinator is down, another node can describe the group in its place. That looks the same as an
+        // old coordinator, so the nodes' releases are checked too.
         && !has_only_recent_nodes(client).await
         && !error_of(&describe).await.is_some_and(|it| it.is_retryable())
         // The commit is repeated, because an outage may have ended between the commit and the description.
@@ -239,8 +241,8 @@ async fn stop_early(
 async fn follow(reader: &mut TopicReader) -> Outcome<StopReason> {
     let mut cursor = None;
     while !reader.is_done() {
-        // Do not long-poll until a server has responded. The first response fixes the start position, and the first
-        // response after an outage ends the retries.
+        // Do not long-poll until a server has responded. The first response resolves the start position, and the first
+        // response after an outage reports the reconnection, so both must come at once.
         let wait = match reader.until {
             _ if cursor.is_none() || !reader.retry.is_connected() => Duration::ZERO,
             Some(_) => POLL_WAIT_BRIEF,

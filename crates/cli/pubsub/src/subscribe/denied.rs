@@ -15,7 +15,8 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(3);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(30);
 const PROBES_AT_ONCE: usize = 16;
 
-/// The cursor at which a standalone reader stopped, shared with the reader that resumes the topic.
+/// The cursor at which a reader without a group stopped. If access to the topic was denied and is granted again, the
+/// new reader resumes there.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Bookmark(Rc<RefCell<Option<String>>>);
 

@@ -1,7 +1,8 @@
 //! `--exec`: runs a command for each message. Exit code 0 marks the message as done.
 //!
 //! In a group, the member fetches ahead and commits up to the first message that is not done. It keeps polling while
-//! commands run, which keeps the session alive and holds revoked partitions however long a command takes.
+//! commands run, which keeps the session alive. It also makes the new owner of a revoked partition wait, however long a
+//! command takes.
 
 mod command;
 mod failed_topic;
@@ -46,7 +47,8 @@ struct Runner {
     work: Arc<CommandHandler>,
     phase: watch::Sender<Phase>,
     jobs: usize,
-    /// Whether a slow key in one topic may leave a job slot idle that another topic could use.
+    /// Whether polls may leave out a topic whose messages all wait for slow commands with the same keys, so that idle
+    /// job slots get work from other topics. True with several topics and several jobs.
     can_pause_topics: bool,
     running: JoinSet<(Job, Outcome<JobEnd>)>,
 }
@@ -109,7 +111,8 @@ impl Runner {
     async fn follow(&mut self) -> Outcome<StopReason> {
         loop {
             self.start_jobs()?;
-            // After a message that cannot be decrypted, the jobs queued before it still run.
+            // Cancel the jobs that wait for a slot, unless a message that cannot be decrypted has stopped the reader.
+            // The jobs before that message must still run.
             if self.reader.printer.is_done() && self.reader.printer.refusal().is_ok() {
                 self.work.slots.close();
             }
@@ -193,7 +196,8 @@ impl Runner {
         }
 
         if outcome.is_err() && !self.is_stopping() {
-            // Abort all topics. Otherwise a permission error from `--failed-topic` would only stop this topic.
+            // Abort the readers of all topics. Otherwise a permission error from `--failed-topic` would be mistaken for
+            // a denial of this topic, and the other topics would continue.
             self.reader.printer.quota().give_up();
         }
         outcome.map(drop)

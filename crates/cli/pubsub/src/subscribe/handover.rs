@@ -1,8 +1,8 @@
 //! The timeout for a worker whose activity cannot be observed.
 //!
-//! The worker is the program that reads the output. Other members wait while it holds a message of a revoked partition,
-//! or the last message of a topic that has a successor. They wait without limit while the worker is visibly busy.
-//! Otherwise this timeout applies.
+//! The worker is the program that reads the output. Other members wait while it processes a message of a revoked
+//! partition, or one of the last messages from before a change of the topic's mode or partition count. They wait
+//! without limit while a probe of `/proc` shows that the worker is busy. Otherwise this timeout applies.
 
 use std::time::Duration;
 
@@ -16,7 +16,8 @@ use super::leave::WORKER_GRACE_PERIOD;
 use super::member::Member;
 use super::reader_probe::ReaderActivity;
 
-/// One probe can be inconclusive by chance, so probes must stay inconclusive for at least this long.
+/// The minimum time for which probes of the worker must stay inconclusive before the member stops waiting. A single
+/// probe can be inconclusive by chance.
 const INCONCLUSIVE_MIN: Duration = Duration::from_secs(1);
 
 /// The time at which the member stops waiting for a worker that it cannot observe.
@@ -28,7 +29,8 @@ pub(super) struct HandoverDeadline {
 }
 
 impl Member {
-    /// Unblocks the group one session timeout after the worker read its last message or was last seen busy.
+    /// Stops waiting for the worker one session timeout after it read its last message or was last seen busy, so that
+    /// the group can continue. The wait lasts at least [`WORKER_GRACE_PERIOD`].
     pub(super) async fn end_overdue_handover(&mut self) {
         // Probing is costly, so probe the worker only if it has held its messages for `INCONCLUSIVE_MIN`.
         let taken = self.progress().processing_since();
@@ -58,7 +60,8 @@ impl Member {
         let at = now + INCONCLUSIVE_MIN;
         self.handover = Some(HandoverDeadline { taken, at });
         if self.has_successor().await {
-            // The group reads the successor topic only after this one is fully committed, so assume the worker is done.
+            // The group reads the topic's new id only after the old id is fully committed, so assume that the worker is
+            // done.
             self.progress_mut().finish();
         } else if self.progress().has_revoked() {
             note(
@@ -68,7 +71,8 @@ impl Member {
         }
     }
 
-    /// Returns whether the worker's messages hold back a topic that has changed its mode or its number of partitions.
+    /// Returns whether the worker has uncommitted messages of a topic that has since changed its mode or its number of
+    /// partitions, and so has a new id.
     async fn has_successor(&self) -> bool {
         let group = &self.driver.member;
         let client = &self.reader.context.client;

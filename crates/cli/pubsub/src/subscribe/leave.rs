@@ -1,4 +1,5 @@
-//! The shutdown of a group member: wait for the worker, commit, and leave the group.
+//! The shutdown of a group member: wait for the worker (the program that reads the output), commit, and leave the
+//! group.
 
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use super::stdout::CloseWatcher;
 use super::topic_reader::FLUSH_TIMEOUT;
 use super::{DRAIN_TIMEOUT, StopReason};
 
-/// The grace period for a worker that is not visibly busy.
+/// The time to wait for the program that reads the output, if probes do not show that it is busy.
 pub(super) const WORKER_GRACE_PERIOD: Duration = Duration::from_secs(5);
 const PROBE_INTERVAL: Duration = Duration::from_millis(20);
 

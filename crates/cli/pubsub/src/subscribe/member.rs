@@ -1,4 +1,4 @@
-//! Prints topics as a member of a consumer group, at the pace of the program that reads the output.
+//! Prints topics as a member of a consumer group, at the pace of the *worker*: the program that reads the output.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -18,7 +18,7 @@ use super::leave::WORKER_GRACE_PERIOD;
 use super::reader_probe::ReaderActivity;
 use super::{StopEvents, StopReason, SubscribeArgs, TopicReader};
 
-/// The poll duration with `--until end`, and while a revoked partition is still held.
+/// The poll duration with `--until end`, and while a revoked partition still has uncommitted messages.
 const POLL_WAIT_AT_END: Duration = Duration::from_millis(200);
 
 #[derive(Debug)]
@@ -125,7 +125,8 @@ impl Member {
         } else {
             self.idle.due_in().unwrap_or(POLL_WAIT)
         };
-        // Fetches a whole burst, so that a fast worker does not wait for a commit after every few records.
+        // Fetch at least as many records as are written to the pipe at once (a burst), so that a fast worker does not
+        // wait for a commit after every few records.
         let pace = if self.reader.stdout.is_pipe() {
             self.progress().burst()
         } else {
@@ -224,9 +225,11 @@ impl Member {
             .await
     }
 
-    /// Counts the printed messages as finished if the parent process captures the output and a poll has returned
-    /// nothing new. Such a process is never seen to ask for more input. Without this step the group would stall,
-    /// because it reads a successor topic only after the predecessor is committed.
+    /// Counts the printed messages as finished if the parent process captures the output and read them at least
+    /// [`POLL_WAIT_AT_END`] ago.
+    ///
+    /// Such a process is never seen to ask for more input. Without this step the group would stall after a change of
+    /// the topic's mode or partition count, because it reads the new topic id only after the old one is committed.
     async fn finish_captured(&mut self) {
         let since = self.progress().processing_since();
         if since.is_some_and(|it| it.elapsed() >= POLL_WAIT_AT_END)

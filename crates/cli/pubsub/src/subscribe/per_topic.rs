@@ -296,7 +296,7 @@ async fn list_again(
     listed
 }
 
-/// Lists the topics that match the arguments, except the failed topic.
+/// Lists the topics that match the arguments, except the `--failed-topic`.
 async fn matching(subscription: &Subscription, backoff: Backoff) -> Outcome<SortedSet<TopicName>> {
     let mut names = names(&subscription.client, backoff).await?;
     subscription.client.discover_servers().await;

@@ -74,7 +74,7 @@ fn open_pipes(process: &Path, pipe: (u64, u64)) -> io::Result<OpenPipes> {
         let Ok(target) = fs::metadata(file.path()) else {
             continue;
         };
-        // The link's permission bits reflect the mode in which the file was opened.
+        // The symbolic link's permission bits reflect the mode in which the file was opened.
         let is_readable = || {
             file.metadata()
                 .is_ok_and(|it| it.permissions().mode() & 0o400 != 0)
@@ -109,7 +109,8 @@ fn threads(process: &Path, pipe: (u64, u64)) -> io::Result<ReaderActivity> {
 /// Returns the activity of one thread.
 ///
 /// The files of `/proc` are not a snapshot: between two reads a shell may open another pipe or enter another system
-/// call. So the result counts only if the thread slept throughout, which its context switch count shows.
+/// call. So the result counts only if the thread slept throughout, that is, if its context switch count has not
+/// changed.
 fn thread(
     path: &Path,
     open_pipes: impl FnOnce() -> io::Result<OpenPipes>,

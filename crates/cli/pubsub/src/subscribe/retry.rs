@@ -49,8 +49,8 @@ impl Retry {
         self.has_reached
     }
 
-    /// Returns whether the last request succeeded. If it failed, the next poll should not long-poll, so that its
-    /// response ends the retries promptly.
+    /// Returns whether the last request succeeded. If it failed, the next poll should not wait for messages, so that
+    /// the end of the outage is noticed promptly.
     pub(super) const fn is_connected(&self) -> bool {
         self.has_reached && !self.has_warned
     }

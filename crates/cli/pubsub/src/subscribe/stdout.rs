@@ -39,7 +39,7 @@ pub(super) struct StdoutWriter {
     written: watch::Receiver<WriteProgress>,
     /// The number of bytes queued by all clones.
     all_sent: Rc<Cell<u64>>,
-    /// The stream position after this clone's last line.
+    /// The byte position in standard output after this clone's last line.
     sent: u64,
     /// The value of `all_sent` at the time when the pipe's consumer was first seen to have read this clone's lines. If
     /// the consumer reads beyond that position, it has asked for more input, and so has finished those lines.
@@ -226,7 +226,8 @@ fn write(
     }
 }
 
-/// Writes only as many whole lines as fit into the pipe without blocking. A line that does not fit is written alone.
+/// Writes all lines, in pieces of as many whole lines as fit into the pipe without blocking. A line that does not fit
+/// is written alone.
 fn write_lines(pipe: &mut File, mut lines: &[u8]) -> io::Result<()> {
     let size = pipe_capacity(pipe).unwrap_or(ATOMIC_WRITE_BYTES);
     while !lines.is_empty() {

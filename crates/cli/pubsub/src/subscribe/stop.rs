@@ -62,7 +62,7 @@ impl StopEvents {
         }
     }
 
-    /// Runs `reading` until it completes or an event stops it.
+    /// Runs `reader` until it completes or a stop event occurs, and returns why it ended.
     pub(super) async fn of(
         &mut self,
         reader: impl Future<Output = Outcome<StopReason>>,

@@ -1,5 +1,5 @@
-//! Warns about the topics that a combined poll silently omits: named topics that do not exist, and matching topics that
-//! the user may see but not read.
+//! Warns about the topics that a poll of several topics silently omits: named topics that do not exist, and matching
+//! topics that the user may see but not read.
 
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
@@ -26,7 +26,7 @@ const PROBES_PER_TURN: usize = 32;
 #[derive(Debug)]
 pub(super) struct TopicSurvey {
     client: Client,
-    /// The names, the patterns and the exclusion of the failed topic.
+    /// The topic names and patterns to poll. If there are patterns, the selection also excludes the `--failed-topic`.
     pub(super) selection: Selection,
     patterns: Vec<TopicSelector>,
     failed_topic: Option<TopicName>,
@@ -35,7 +35,7 @@ pub(super) struct TopicSurvey {
     waits_for_topics: bool,
     named: RefCell<SortedMap<String, MissingTopic>>,
     denied: RefCell<SortedSet<String>>,
-    /// Whether the last round has probed all topics that the server left out.
+    /// False if another round is needed at once: the last one found denied topics, and did not probe all omitted ones.
     is_complete: Cell<bool>,
 }
 

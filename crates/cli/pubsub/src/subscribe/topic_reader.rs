@@ -33,7 +33,8 @@ pub(super) const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 /// The minimum interval between two checks of which topics the group has finished.
 const OVERRUN_DELAY: Duration = Duration::from_secs(1);
 
-/// The state for reading one topic or a combined poll, common to the standalone, group and `--exec` modes.
+/// The state for reading one topic, or several topics with one poll. It is common to the standalone, group and `--exec`
+/// modes.
 #[derive(Debug)]
 pub(super) struct TopicReader {
     pub context: Context,
@@ -41,7 +42,7 @@ pub(super) struct TopicReader {
     pub origin: TopicSource,
     /// The start position, or `None` for the mode's default.
     pub from: Option<String>,
-    /// Overrides `from` when a topic is resumed.
+    /// The cursor at which an earlier reader of this topic stopped, if any. It overrides `from`.
     pub bookmark: Bookmark,
     /// The partitions to read. Empty means all.
     pub partitions: Vec<u32>,
@@ -79,7 +80,8 @@ pub(super) enum TopicSource {
     Named,
     /// Matched by a pattern at the start.
     Matched,
-    /// Matched by a pattern, and created after the start.
+    /// Matched by a pattern, and read from its first message because it appeared after the start. In a group, this also
+    /// applies to a topic that was created shortly before the start.
     New,
 }
 
@@ -112,8 +114,10 @@ impl TopicReader {
         (!self.partitions.is_empty()).then(|| joined(&self.partitions, ","))
     }
 
-    /// Returns whether a poll must return soon: to check for `--until end`, or because no server is responding. Only a
-    /// response pins the start offset and enables unlimited retries.
+    /// Returns whether a poll must return soon: to check for `--until end`, or because the last request did not
+    /// succeed.
+    ///
+    /// The start position is resolved, and retries become unlimited, only once a response has arrived.
     pub(super) const fn needs_brief_polls(&self) -> bool {
         !self.retry.is_connected() || self.until.is_some()
     }
@@ -127,7 +131,8 @@ impl TopicReader {
         self.origin.is_matched() && self.missing_topic.is_missing()
     }
 
-    /// Sets the topic id that the following messages belong to, from a single-topic cursor.
+    /// Records which topic id the following messages belong to, taking it from a single-topic cursor. `--until end`
+    /// needs it, because its end offsets apply to only one id of the topic.
     pub(super) fn enter(&mut self, cursor: &str) {
         if let (Some(ends), Ok(cursor)) = (self.ends(), cursor.parse::<Cursor>()) {
             ends.enter(cursor.topic());

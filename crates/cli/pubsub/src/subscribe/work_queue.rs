@@ -1,7 +1,8 @@
 //! `--queue`: takes single messages from a work queue, and answers each lease with an ack, a nack, a rejection or a release.
 //!
-//! The command takes only as many messages as it can start at once, and extends their leases until it has answered
-//! them. [`print`] prints the messages, and [`jobs`] runs `--exec` or [`post`] for them.
+//! A *take* is the request that leases messages. The command takes only as many messages as it can start at once, and
+//! extends their leases until it has answered them. [`print`] prints the messages, and [`jobs`] runs `--exec` or
+//! [`post`] for them.
 
 mod jobs;
 mod post;

@@ -12,14 +12,16 @@ use super::{BatchSettings, Batcher, ClosedBatch, PartitionQueue, RecordError};
 
 /// A record that no server has stored.
 enum UnsentRecord {
-    /// Already sealed, if the producer seals.
+    /// A record without a message id. If the producer seals (encrypts) payloads, this one is already sealed.
     Record(Record),
     WithId(ClosedBatch),
 }
 
 impl Batcher {
-    /// Checks whether a receipt reports added partitions. If so, the batcher starts to use them once no batch is in
-    /// flight. The caller must give its records ascending numbers.
+    /// Checks whether a receipt reports added partitions.
+    ///
+    /// If so, the batcher starts to use them once no batch is in flight. The caller must give its records ascending
+    /// `line` numbers, because queued records are redistributed in that order.
     pub fn follow_growth(&mut self, receipt: &BatchReceipt) {
         let is_new = |count: &u32| *count > self.settings.partitions && self.fixed.is_none();
         self.grown_to = self.grown_to.max(receipt.partition_count.filter(is_new));
@@ -110,7 +112,7 @@ impl Batcher {
 }
 
 impl PartitionQueue {
-    /// Returns the state as if the closed batches had never been queued.
+    /// Returns an empty queue whose next sequence number is that of this queue's first unsent record.
     fn emptied(&self) -> Self {
         let first = self.full.iter().find(|it| !it.has_id);
         let first = first.and_then(|it| Batch::parse(it.bytes.clone()).ok()?.header().producer);

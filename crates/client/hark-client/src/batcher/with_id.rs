@@ -38,8 +38,10 @@ impl Batcher {
         Ok(())
     }
 
-    /// Returns the partition of a record with a message id. The server chooses the partition in the same way, but with
-    /// the topic's current partition count.
+    /// Returns the partition of a record with a message id: the fixed one, or else the one that its key or id hashes
+    /// to.
+    ///
+    /// The server chooses the partition in the same way, but with the topic's current partition count.
     pub(super) fn partition_of_id(&self, key: Option<&[u8]>, id: &str) -> PartitionIndex {
         let by_key =
             wire::partition_for_key(key.unwrap_or(id.as_bytes()), self.settings.partitions);

@@ -1,7 +1,8 @@
 //! Sends the requests of a [`GroupMember`]: fetches, heartbeats, commits, and the request to leave.
 //!
-//! At most one poll and one commit request are in flight. A commit request can rewind the group's offsets, so it must
-//! never arrive after a later commit. Polls therefore carry no commit while such a request is in flight.
+//! Fetches and heartbeats are both *polls*, and a poll can also commit offsets. A *commit request* only commits. At
+//! most one of each is in flight. A commit request can move the group's offsets backwards, so it must never arrive
+//! after a later commit. Polls therefore carry no commit while a commit request is in flight.
 
 #[cfg(test)]
 mod tests;
@@ -22,7 +23,7 @@ use super::{
 };
 use crate::{CallError, Client};
 
-/// The time for which a member that is leaving waits for a response that it can do without.
+/// The timeout for each best-effort step of leaving the group, such as waiting for the heartbeat in flight.
 const LEAVE_GRACE_PERIOD: Duration = Duration::from_millis(500);
 
 /// A group member with its requests in flight.
@@ -45,20 +46,21 @@ pub struct MemberDriver<T = Progress> {
     timer: Pin<Box<Sleep>>,
 }
 
-/// The end of one of a member's requests.
+/// The outcome of a member's fetch, heartbeat or commit request.
 #[derive(Debug)]
 pub enum MemberEvent {
     /// A fetch has succeeded. The owner must pass the response to [`MemberDriver::accept`].
     Fetched(Box<FetchResponse>),
-    /// The server has responded to a fetch, but a rebalance or a rewind has made the response unusable.
+    /// The server has responded to a fetch, but the response is unusable, because the group has rebalanced or the
+    /// member has restarted from the group's committed offsets.
     Discarded,
     /// A fetch has failed. The owner decides whether and when to retry.
     FetchFailed(CallError),
     /// A fetch or a heartbeat has failed with this error, but the member has recovered and can fetch again at once.
     Recovered(CallError),
-    /// A heartbeat has ended. If it has failed and the cause persists, the next fetch reports the error.
+    /// A heartbeat has succeeded or failed. If it has failed and the cause persists, the next fetch reports the error.
     HeartbeatEnded,
-    /// A commit request has ended.
+    /// A commit request has completed with this result.
     Committed(Result<(), CallError>),
 }
 
@@ -80,7 +82,7 @@ struct PollInFlight {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum PollPurpose {
     Fetch,
-    /// A fetch that was sent before a rewind, and so reads from the wrong positions.
+    /// A fetch that was sent before [`MemberDriver::rewind`] was called, and so reads from the wrong positions.
     OutdatedFetch,
     Heartbeat,
 }
@@ -162,7 +164,8 @@ impl<T: OffsetTracker> MemberDriver<T> {
         Ok(answer)
     }
 
-    /// Restarts from the group's commits.
+    /// Drops the fetched records, and restarts from the group's committed offsets. The response to a fetch in flight is
+    /// discarded.
     pub(super) fn rewind(&mut self) {
         self.member.progress.on_rewind(RewindCause::PositionsVoid);
         if let Some(poll) = &mut self.poll
@@ -172,7 +175,7 @@ impl<T: OffsetTracker> MemberDriver<T> {
         }
     }
 
-    /// Like [`next`](Self::next), but leaves the commit request to another task.
+    /// Works like [`next`](Self::next), but ignores the commit request, so that another task can wait for its result.
     pub(super) fn poll_fetch_or_heartbeat(
         &mut self,
         context: &mut Context<'_>,
@@ -261,8 +264,10 @@ impl<T: OffsetTracker> MemberDriver<T> {
         commit.is_some_and(|it| !it.response.0.is_finished())
     }
 
-    /// Sends a commit request for the processed records, so that they need not wait for the next poll. Returns false, and
-    /// sends nothing, if all are committed or the result of an earlier request is still to be collected.
+    /// Sends a commit request for the processed records, instead of leaving the commit to the next poll.
+    ///
+    /// Returns false, and sends nothing, if all processed records are committed, or if the result of an earlier commit
+    /// request has not been collected yet.
     pub fn start_commit(&mut self) -> bool {
         if self.commit.is_some() {
             return false;

@@ -45,7 +45,8 @@ pub struct Fetch(JoinHandle<Result<FetchedBatches, CallError>>);
 
 /// The response to a fetch, and an iterator over its records. Batches are decompressed one at a time.
 ///
-/// Iteration continues after [`Error::Undecodable`]. Any other error repeats.
+/// Iteration continues after [`Error::Undecodable`]. After any other error, each further call of `next` returns the
+/// same error.
 #[derive(Debug)]
 pub struct FetchedBatches {
     /// The JSON line that precedes the batches. Its `batches` list shrinks during iteration.
@@ -90,7 +91,8 @@ impl FetchRequest {
             .or_post(&["topics", topic, "fetch"])
             .query_opt("partition", self.partitions.as_ref());
         match &self.position {
-            // The server responds at once, with a cursor that pins the start position.
+            // Do not wait for records, so that the server responds at once with a cursor that has concrete start
+            // offsets.
             Position::From(from) => request.query("from", from).query("timeout_ms", 0),
             Position::After(cursor) => request
                 .query("cursor", cursor)
@@ -203,7 +205,8 @@ impl Iterator for FetchedBatches {
     }
 }
 
-/// Moves `part` past an undecodable batch, and returns the error that reports it.
+/// Moves the read position in `part` past an undecodable batch that ends at offset `last`, and returns the error that
+/// reports it.
 fn skip(part: &mut BatchesPart, last: Offset, why: impl ToString) -> Error {
     part.from = part.from.max(last.get() + 1);
     Error::Undecodable {

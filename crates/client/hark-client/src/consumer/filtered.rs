@@ -107,8 +107,8 @@ impl FilteredConsumer {
             polls,
             unread: VecDeque::new(),
         };
-        // If the first response contains messages, its cursor becomes available only after they have been taken from
-        // it.
+        // If the first response contains messages, `polls` has no cursor until it has returned them. Buffer them now,
+        // so that `cursor` can be called at once.
         if consumer.polls.cursor().is_none() {
             consumer.fill().await?;
         }

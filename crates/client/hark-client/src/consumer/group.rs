@@ -57,7 +57,8 @@ struct ConsumerState {
     gaps: Vec<Gap>,
     /// The poll error for `recv` to return. Only heartbeats are sent until then.
     error: Option<CallError>,
-    /// The error that revoked this member's uncommitted messages, such as a rebalance. `commit` returns it.
+    /// The poll error that showed that this member has lost its partitions while it had uncommitted messages. `commit`
+    /// returns it, unless another message is received first.
     lost: Option<CallError>,
     received: ReceivedOffsets,
 }
@@ -111,7 +112,9 @@ impl ConsumerBuilder {
 
         while core.state.lock().driver.member.progress.fetched.is_none() {
             let lacks_position = core.fetch().await?;
-            // The coordinator skips a new partition whose leader is down, and would later start it at a newer end.
+            // If a partition has no commit and its leader is down, the coordinator cannot resolve `latest` yet.
+            // Resolving it after `join` has returned would skip the messages published in between. So wait for all
+            // leaders, which `subscribe` does, and then fetch again.
             if let Some(probe) = end_probe.take_if(|_| lacks_position) {
                 probe.subscribe().await?;
                 core.state.lock().driver.rewind();
@@ -156,12 +159,13 @@ impl GroupConsumer {
         self.core.commit_with_retries().await
     }
 
-    /// Publishes a transaction's messages and commits all received messages, all or nothing. So each message is processed
-    /// exactly once. Fails with [`CommitConflict`](crate::ErrorCode::CommitConflict) or
-    /// [`Rebalanced`](crate::ErrorCode::Rebalanced) if another member has got them.
+    /// Publishes a transaction's messages and commits all received messages, all or nothing.
     ///
-    /// After any error, or if the future is dropped, the consumer continues at the group's commits: discard the results,
-    /// and continue to receive.
+    /// So each message is processed exactly once. Fails with [`CommitConflict`](crate::ErrorCode::CommitConflict) or
+    /// [`Rebalanced`](crate::ErrorCode::Rebalanced) if the group has given the received messages to another member.
+    ///
+    /// After any error, or if the future is dropped, the consumer restarts from the group's committed offsets. Discard
+    /// whatever was computed from the received messages, and continue to receive.
     pub async fn transact(&mut self, transaction: Transaction) -> Result<Transacted, Error> {
         let core = &self.core;
         let mut restart = RewindGuard(Some(&self.core));
@@ -205,7 +209,8 @@ impl Drop for GroupConsumer {
     }
 }
 
-/// A guard that rewinds the consumer to the group's committed offsets when it is dropped, unless it was emptied.
+/// A guard that rewinds the consumer to the group's committed offsets when it is dropped. Setting its field to `None`
+/// disarms it.
 struct RewindGuard<'a>(Option<&'a ConsumerCore>);
 
 impl Drop for RewindGuard<'_> {
@@ -339,7 +344,8 @@ impl ConsumerState {
         self.driver.fetch(PollPlan::new(RECORDS_MAX, wait));
     }
 
-    /// Waits for the end of a poll, and applies it under the same lock, so that no rewind can come in between.
+    /// Waits for the end of a poll, and applies it under the same lock, so that `transact` cannot rewind the consumer
+    /// between the two steps.
     fn poll_event(&mut self, context: &mut Context<'_>) -> Poll<Result<PollOutcome, CallError>> {
         let progress = &self.driver.member.progress;
         let has_uncommitted =

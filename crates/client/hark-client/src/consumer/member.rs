@@ -1,6 +1,10 @@
 //! The state machine of a group member. It builds polls and applies their responses, without I/O.
 //!
-//! A poll also commits the finished records. A heartbeat is a poll for a single record, which the member discards.
+//! A poll fetches records, and also commits the processed ones. It carries two cursors: `cursor` has the offsets to
+//! commit, and `after` the offsets to read from. A heartbeat is a poll for a single record, which the member discards.
+//!
+//! When a rebalance revokes a partition in which the member has uncommitted records, the member *holds* the partition:
+//! the new owner waits until those records are committed.
 
 use std::borrow::Cow;
 use std::collections::VecDeque;
@@ -29,11 +33,12 @@ pub struct GroupMember<T = Progress> {
     pub topics: Topics,
     revocations: Revocations,
     last_full_poll: Option<FullPoll>,
-    /// Whether the server is of an earlier release that rejects `after` and always reads from the group's commits.
+    /// Whether the server is of an earlier release that rejects the poll parameter `after`, and always reads from the
+    /// group's committed offsets.
     reads_at_commits: bool,
 }
 
-/// A response to a poll that paused no topic.
+/// The time and the group generation of the response to a poll of all topics, with none paused.
 #[derive(Debug, Clone, Copy)]
 struct FullPoll {
     at: Instant,
@@ -43,13 +48,13 @@ struct FullPoll {
 /// The size and timing of a poll.
 #[derive(Debug, Clone, Default)]
 pub struct PollPlan {
-    /// The most records in the response.
+    /// The maximum number of records in the response.
     pub max: u64,
     /// The longest time for which the server waits for records.
     pub wait: Duration,
     /// The shortest time between the previous response and this poll.
     pub delay: Duration,
-    /// The topics to leave out.
+    /// The topics that this poll does not read.
     pub paused: PausedTopics,
 }
 
@@ -119,7 +124,7 @@ impl<T: OffsetTracker> GroupMember<T> {
         self.reads_at_commits
     }
 
-    /// Builds a poll that commits the finished records and reads on after the fetched ones.
+    /// Builds a poll that commits the processed records, and fetches the records that follow those already fetched.
     pub fn poll(&self, max: u64, wait: Duration) -> (Request, PollCursors) {
         self.build_poll(PollPlan::new(max, wait), self.progress.to_commit())
     }
@@ -131,7 +136,8 @@ impl<T: OffsetTracker> GroupMember<T> {
         plan: PollPlan,
         commit: Option<Positions>,
     ) -> (Request, PollCursors) {
-        // Only a poll of all topics hands over the revoked partitions of paused topics, so one is sent periodically.
+        // The revoked partitions of a paused topic pass to their new owners only through a poll that includes the
+        // topic. So poll all topics once per heartbeat interval.
         let interval = self.membership.heartbeat_interval();
         let is_full_poll_due = self.last_full_poll.is_none_or(|it| now >= it.at + interval);
         if is_full_poll_due && !plan.paused.is_empty() {
@@ -143,7 +149,8 @@ impl<T: OffsetTracker> GroupMember<T> {
 
     fn build_poll(&self, plan: PollPlan, commit: Option<Positions>) -> (Request, PollCursors) {
         let after = self.after();
-        // An empty commit shows that the member is still working, so that it keeps its hold on revoked partitions.
+        // An empty commit shows that the member is still working, so that the new owners of its revoked partitions keep
+        // waiting.
         let keep_alive = (after.is_some() && self.progress.may_be_busy()).then(Positions::default);
         let done = commit.as_ref().or(keep_alive.as_ref());
 
@@ -172,8 +179,9 @@ impl<T: OffsetTracker> GroupMember<T> {
         }
     }
 
-    /// Records the commit of a successful poll, and adds the paused topics to its response. Returns false if a rebalance
-    /// has made the response unusable. The next poll then reads its records again.
+    /// Records the commit that a successful poll carried, and adds the positions of the paused topics to its response.
+    ///
+    /// Returns false if a rebalance has made the response unusable. The next poll then fetches the same records again.
     pub(super) fn admit(
         &mut self,
         now: Instant,
@@ -204,7 +212,8 @@ impl<T: OffsetTracker> GroupMember<T> {
         Ok(true)
     }
 
-    /// Takes the records of a poll response. Returns true if all were duplicates: the caller should then pause.
+    /// Moves the records of a poll response to the tracker. Returns true if there were records and all had been fetched
+    /// before. The caller should then delay its next poll.
     pub fn on_records(
         &mut self,
         mut sent: PollCursors,

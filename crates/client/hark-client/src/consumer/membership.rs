@@ -32,7 +32,8 @@ pub struct Membership {
     pub prefer: Option<NodeRef>,
     /// Whether the member leaves the group's commits unchanged. Every poll then needs an `after` cursor.
     pub never_commits: bool,
-    /// Whether readers of other topics share this membership. Its owner then leaves the group after all have stopped.
+    /// Whether the readers of several topics poll as this one member. [`leave`](Self::leave) then does nothing, and the
+    /// code that started the readers must leave the group after all of them have stopped.
     pub is_shared: bool,
 }
 
@@ -137,7 +138,7 @@ impl Membership {
             consumer: Some(self.consumer.clone()),
             ..UnsubscribeRequest::default()
         });
-        // The session may have timed out, as during a long download.
+        // The session may already have timed out, for example during a long download. That counts as having left.
         let left = send(client, request).await;
         left.or_else(|it| it.is_membership_lost().then_some(()).ok_or(it))
     }

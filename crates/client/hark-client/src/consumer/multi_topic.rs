@@ -169,7 +169,8 @@ impl MultiTopicConsumer {
         Ok(())
     }
 
-    /// Fixes the start position, or joins the group.
+    /// Sends the first poll, which resolves the start position or joins the group. Repeats it until the group's
+    /// rebalance has finished.
     async fn begin(mut self) -> Result<Self, Error> {
         while self.fetch(Duration::ZERO).await? == Some(0) {}
         self.client.discover_servers().await;

@@ -43,7 +43,8 @@ impl PausedTopics {
         (patterns <= PATTERNS_MAX).then(|| Selection::Several(entries.join(",")))
     }
 
-    /// Adds the paused topics to a response, as if they had no new messages.
+    /// Adds the positions and ids of the paused topics to a poll response, as if those topics had been polled and had
+    /// no new messages.
     pub fn complete(&self, answer: &mut PollAnswer<'_>) -> Result<(), CallError> {
         let mut all: MultiCursor = answer.cursor.parse().map_err(broken_cursor)?;
         let ids = answer.topic_ids.get_or_insert_default();

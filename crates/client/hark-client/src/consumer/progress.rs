@@ -1,8 +1,11 @@
 //! The positions of a group member, from fetched to committed.
 //!
-//! An application reports when it has finished a message. A worker process behind a pipe cannot, but it reads more
-//! input only after it has processed the previous input. So it is offered one small burst of messages at a time, and
-//! reading a burst marks the previous burst as finished. Bursts grow while the worker keeps up.
+//! An application reports when it has finished a message. A process that reads messages from a pipe (the *reader*)
+//! cannot, but it reads more input only after it has processed the previous input. So it gets one small *burst* of
+//! messages at a time, and reading a burst marks the previous burst as finished. Bursts grow while the reader keeps up.
+//!
+//! A record is first fetched, then *offered* (written to the pipe), *taken* (read from the pipe), finished, and
+//! committed.
 
 #[cfg(test)]
 mod tests;
@@ -17,11 +20,13 @@ use tokio::time::Instant;
 
 use super::{FetchedRecords, OffsetTracker, Positions, RewindCause, Topics};
 
-/// The latency below which the burst size doubles. A slower reader gets one message at a time.
+/// The burst size doubles if the reader takes a burst within this time of the previous one. A slower reader gets one
+/// message at a time.
 const FAST_READ: Duration = Duration::from_millis(10);
 const BURST_MAX: usize = 4096;
 
-/// The [`OffsetTracker`] for records that are processed in order. Its positions are listed from newest to oldest.
+/// The [`OffsetTracker`] for records that are processed in order. Its position fields follow a record's stages, from
+/// `fetched` to `committed`.
 #[derive(Debug)]
 pub struct Progress {
     /// The records that are fetched and not offered yet.
@@ -36,11 +41,11 @@ pub struct Progress {
     finished: Option<Positions>,
     /// The positions of the last commit.
     pub committed: Option<Positions>,
-    /// The offset after the last offered record of each partition, until it is committed. The member holds on to a revoked
-    /// partition for as long as it has an entry here.
+    /// The offset after the last offered record of each partition, until it is committed. A revoked partition is not
+    /// released to its new owner while it has an entry here.
     pending: SortedMap<PartitionId, Offset>,
     burst: usize,
-    /// The time at which the reader last took a burst.
+    /// The time at which the reader last read a burst from the pipe.
     last_taken: Option<Instant>,
 }
 
@@ -96,7 +101,7 @@ impl Progress {
         self.fetched = Some(up_to);
     }
 
-    /// Advances past fetched positions that contained no records to deliver.
+    /// Counts the offsets of a fetch without records as delivered, so that they are committed with the earlier records.
     fn skip_fetched(&mut self) {
         let up_to = self.last_offered().map(|it| self.with_fetched(&it));
         match (&mut self.processing, up_to) {
@@ -105,7 +110,7 @@ impl Progress {
         }
     }
 
-    /// Returns `place` with the fetched position of every partition that the member still owns.
+    /// Returns a copy of `place` in which each partition that the member still owns is at its fetched position.
     pub(super) fn with_fetched(&self, place: &Positions) -> Positions {
         let fetched = self.fetched.iter().flat_map(Positions::iter);
         fetched.chain(place.iter()).collect()
@@ -129,7 +134,8 @@ impl Progress {
         self.offered = None;
     }
 
-    /// Records that the reader took the offered burst, which finishes the previous burst.
+    /// Records that the reader has read the offered burst, which marks the previous burst as finished. Adapts the burst
+    /// size to the reader's speed.
     pub fn taken(&mut self, now: Instant) {
         let Some((taken, offered)) = self.offered.take() else {
             return;
@@ -157,7 +163,7 @@ impl Progress {
         self.processing.as_ref().map(|(_, since)| *since)
     }
 
-    /// Returns whether a commit in this topic waits for the records now being processed.
+    /// Returns whether the records now being processed reach beyond the committed positions in this topic.
     pub fn is_held_back(&self, topic: TopicId) -> bool {
         let in_topic = |positions: &Positions| positions.of_topic(topic);
         let processing = self.processing.as_ref();
@@ -178,7 +184,7 @@ impl Progress {
         finished.filter(|_| self.finished != self.committed)
     }
 
-    /// Records a commit, and drops the revoked partitions that it completes.
+    /// Records a commit, and drops the revoked partitions whose offered records are now all committed.
     pub fn committed(&mut self, what: Option<Positions>) {
         let Some(what) = what else {
             return;
@@ -235,7 +241,7 @@ impl OffsetTracker for Progress {
     fn read_from(&self) -> Option<Positions> {
         let after = self.last_offered().map(|it| self.with_fetched(&it));
         let is_busy = self.offered.is_some() || self.processing.is_some();
-        // An idle member reads from the group's commits, and so sees an offset reset.
+        // An idle member reads from the group's commits, so that it notices if an operator resets the group's offsets.
         after.filter(|after| is_busy || Some(after) != self.finished.as_ref())
     }
 

@@ -20,8 +20,9 @@ pub(super) struct ReceivedOffsets {
 impl ReceivedOffsets {
     pub(super) fn add(&mut self, id: PartitionId, offset: u64) {
         let at = Offset::new(offset).unwrap_or_default();
-        // A successor topic is read only after the group has committed all records of its predecessor. So if the topic
-        // id changes, the messages received so far have already been committed, and count as processed twice.
+        // A topic gets a new id when its mode or partition count changes, and the group reads the new id only after it
+        // has committed all records of the old one. So if the id changes, the messages received so far have already
+        // been committed, and count as processed twice.
         self.has_repeats |= self
             .offsets
             .keys()

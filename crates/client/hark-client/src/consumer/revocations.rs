@@ -1,8 +1,10 @@
 //! Detects the partitions that a rebalance has revoked from this member.
 //!
-//! A response's cursor lists the member's own partitions, plus revoked ones in which the poll's `after` has uncommitted
-//! records. The assignment distinguishes them, but it omits the partitions of a topic that has a successor. So the
-//! assignment is consulted only once per generation: a partition that is dropped by mistake is simply fetched again.
+//! The cursor of a poll response lists the member's own partitions. It also lists revoked partitions in which the
+//! member has fetched records that are not committed yet. The response's assignment tells the two kinds apart, with one
+//! exception: after a topic has changed its mode or partition count, the assignment omits its old partitions, although
+//! the member must still finish them. So the assignment is consulted only once per generation, and a partition that is
+//! dropped by mistake is simply fetched again.
 
 use model::PartitionId;
 use sorted::SortedSet;
@@ -12,7 +14,8 @@ use super::{Positions, Topics};
 /// The revoked partitions that still appear in poll responses.
 #[derive(Debug, Default)]
 pub struct Revocations {
-    /// Whether the member never commits. The coordinator then holds no revoked partitions for it.
+    /// Whether the member never commits. Its revoked partitions then go to their new owners at once, and do not appear
+    /// in its responses.
     never_commits: bool,
     generation: Option<u32>,
     revoked: SortedSet<PartitionId>,
@@ -42,7 +45,8 @@ impl Revocations {
             self.revoked = positions.partitions();
             self.revoked.retain(|id| !response.is_assigned(*id));
         }
-        // For a revoked partition, the coordinator only echoes the requested position.
+        // For a revoked partition, the coordinator only echoes the requested position. Any other partition is not
+        // revoked.
         self.revoked.retain(|id| {
             let asked = after.and_then(|after| after.get(*id));
             asked.is_some() && asked == positions.get(*id)

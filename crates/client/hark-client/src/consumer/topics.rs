@@ -17,7 +17,7 @@ use crate::{CallError, Request};
 /// The topics that a poll asks for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Selection {
-    /// A single name. Responses do not repeat it.
+    /// A single topic name. The records in a response then do not name their topic.
     One(TopicName),
     /// A pattern, or several names and patterns separated by commas.
     Several(String),
@@ -133,8 +133,10 @@ impl Topics {
         })
     }
 
-    /// Returns the topics that have positions in partitions that are not assigned to this member. Either those
-    /// partitions were revoked, or the topic has a successor.
+    /// Returns the topics that have positions in partitions that are not assigned to this member.
+    ///
+    /// Either those partitions were revoked, or they belong to the topic as it was before a change of its mode or
+    /// partition count.
     pub fn unassigned(&self) -> impl Iterator<Item = (&str, TopicId)> {
         let topics = self
             .cursors

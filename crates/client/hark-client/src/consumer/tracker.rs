@@ -21,7 +21,8 @@ pub trait OffsetTracker {
     /// Returns the positions that are processed and not committed yet.
     fn to_commit(&self) -> Option<Positions>;
 
-    /// Returns false if no record is being processed, so that the member need not extend its hold on revoked partitions.
+    /// Returns false if no record is being processed, so that polls need not ask the new owners of revoked partitions
+    /// to keep waiting.
     fn may_be_busy(&self) -> bool;
 
     /// Adds the records of a fetch. Returns the number of records that were not fetched before.
@@ -48,7 +49,8 @@ pub struct FetchedRecords<'a> {
     pub after: Option<&'a Positions>,
     /// The end of the fetch in each partition that the member owns.
     pub up_to: Positions,
-    /// The topics whose positions are void, because the group has finished them or they were deleted.
+    /// The topic ids whose positions must be dropped, because the topic's name now refers to a new id. The group has
+    /// read the old id to its end, or it was deleted.
     pub obsolete: SortedSet<TopicId>,
 }
 

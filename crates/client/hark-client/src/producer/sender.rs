@@ -26,7 +26,7 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(15);
 /// busy server would time out.
 const REGISTER_TIMEOUT_MIN: Duration = Duration::from_secs(5);
 
-/// The retry delay for a batch that overtook its predecessor.
+/// The retry delay for a batch that reached the server before an earlier batch of its partition.
 const OUT_OF_ORDER_DELAY: Duration = Duration::from_millis(50);
 
 /// The retry policy of a producer.
@@ -96,8 +96,8 @@ pub struct BatchSender {
     warned_of_certificate: AtomicBool,
     notify: fn(Notice<'_>),
     stopped: AtomicBool,
-    /// True if batches may be hedged, which requires a leader that deduplicates them. In a gossip topic, two nodes
-    /// would each store a hedged batch.
+    /// True if a slow batch may also be sent to a second node (hedged), which requires a leader that deduplicates the
+    /// two. In a gossip topic, both nodes would store the batch.
     pub(crate) may_hedge: AtomicBool,
     /// The batches in flight, by partition and first record number.
     in_flight: Mutex<SortedSet<(PartitionIndex, u64)>>,
@@ -171,8 +171,8 @@ impl BatchSender {
         self
     }
 
-    /// Obtains a new producer id for the changed topic, and queues the records of the `refused` batches again. Call it when
-    /// no batch is in flight.
+    /// Obtains a new producer id after the topic has changed its mode or partitions, and queues the records of the
+    /// `refused` batches again. Call it when no batch is in flight.
     pub async fn follow_change(
         &self,
         batcher: &mut Batcher,
@@ -262,13 +262,14 @@ impl BatchSender {
             }
 
             if error.code().is_some() {
-                // The node has responded, so the link works. Lift the window's limit, because the batches of other
-                // partitions may still succeed.
+                // The node has responded, so the network is not the bottleneck. Lift the limit on bytes in flight, so
+                // that this batch's retries do not block the batches of other partitions, which may still succeed.
                 self.window.open();
             }
             is_outcome_unknown |= error.may_have_executed();
             // In a gossip topic, a node that has missed a change of the topic may have stored the batch. That node can
-            // recognise the retry as a duplicate only if the producer id stays the same.
+            // recognise the retry as a duplicate only if the producer id stays the same. So let the server redirect the
+            // batch to the changed topic, instead of refusing it and forcing a new producer id.
             if is_outcome_unknown && !self.may_hedge.load(Relaxed) {
                 request = self.request(batch, true);
             }

@@ -27,8 +27,8 @@ pub(super) struct Reply {
     pub receipt: oneshot::Sender<Result<Receipt, Error>>,
     pub timestamp: Option<Timestamp>,
     pub first_error: Arc<Mutex<Option<Error>>>,
-    /// The message's share of the buffer. It is released only after the result has been sent. `flush` relies on that
-    /// order.
+    /// The message's share of the buffer. It is released only after the result has been sent, because `flush` takes an
+    /// entirely free buffer to mean that all results are known.
     pub _permit: Option<OwnedSemaphorePermit>,
 }
 
@@ -37,7 +37,8 @@ struct Session {
     batcher: Batcher,
     replies: SortedMap<u64, Reply>,
     last_number: u64,
-    /// The batches that were refused because the topic has changed. They are queued again once no other batch is in flight.
+    /// The batches that were refused because the topic has changed its mode or partitions. They are queued again once
+    /// no other batch is in flight.
     refused: Vec<ClosedBatch>,
     /// The messages of failed batches. No batch is sent after the first failure.
     failed: Vec<(Reply, Error)>,

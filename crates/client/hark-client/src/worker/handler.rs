@@ -13,10 +13,13 @@ use tokio::time::timeout;
 use super::{Lease, LeasedMessage, Verdict, Worker};
 use crate::Error;
 
-/// The long poll duration of a take. It bounds the time to stop: a stopping worker waits for its take to end, because
-/// each message in a dropped response would use up a delivery attempt.
+/// The long poll duration of a request for messages (a take).
+///
+/// It bounds the time to stop. A stopping worker waits for the response and releases its messages, because dropping the
+/// response would cost each of them a delivery attempt.
 const TAKE_WAIT: Duration = Duration::from_secs(2);
-/// The longest time that a stopping worker waits for its last take. This timeout expires during an outage.
+/// The longest time that a stopping worker spends on its last request for messages and on releasing them. Without it,
+/// the worker could not stop during an outage.
 const LAST_TAKE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The error of a handler of [`Worker::run`]. `?` converts any error to it.
@@ -64,7 +67,7 @@ impl Worker {
         self.run_boxed(stop, &mut handler).await
     }
 
-    /// Has no type parameters, so that only this crate compiles the loop.
+    /// Implements [`run_until`](Self::run_until) without type parameters, so that only this crate compiles the loop.
     fn run_boxed<'a>(
         &'a self,
         stop: BoxFuture<'a, ()>,

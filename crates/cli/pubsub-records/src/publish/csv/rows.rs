@@ -246,7 +246,7 @@ impl Row {
         })
     }
 
-    /// Returns a copy with other values.
+    /// Returns a copy of the row with `change` applied to each field's value.
     pub(super) fn map(&self, change: impl Fn(&[u8]) -> String) -> Self {
         let mut copy = Self {
             lines: self.lines,

@@ -14,7 +14,7 @@ pub(super) const CANDIDATES: [u8; 4] = *b",;\t|";
 /// The maximum number of rows that are compared. Detection waits only for the first two, so that a slow pipe is not delayed.
 const ROWS_MAX: usize = 20;
 
-/// The first rows as one separator splits them.
+/// The result of splitting the first rows with one candidate separator.
 struct SeparatorTrial {
     separator: u8,
     splitter: RowSplitter,

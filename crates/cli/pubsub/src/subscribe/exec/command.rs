@@ -51,9 +51,9 @@ pub(in crate::subscribe) struct Invocation<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::subscribe) enum Phase {
     Running,
-    /// Commands may finish, and are not retried.
+    /// The shutdown has begun. Running commands may finish, but are not retried.
     Draining,
-    /// Commands are sent SIGTERM, then SIGKILL.
+    /// The grace period is over. Running commands are sent SIGTERM, then SIGKILL.
     Terminating,
 }
 

@@ -31,7 +31,7 @@ const ID_HEADER: &str = "hark-id";
 const FAILED_ID_HEADER: &str = "hark-failed-id";
 /// The longest message that a topic with the smallest `max_message_bytes` accepts, with a margin.
 const REFERENCE_BYTES_MAX: usize = 56;
-/// The retry limit and delay while a raised size limit propagates to the partition leader.
+/// The maximum number of publish attempts while a raised `max_message_bytes` propagates to the partition leader.
 const ATTEMPTS_AFTER_RAISE: u32 = 5;
 const PAUSE_AFTER_RAISE: Duration = Duration::from_millis(300);
 
@@ -197,8 +197,8 @@ impl FailedTopic {
                 .iter()
                 .filter(|(name, _)| !name.starts_with(HEADER_PREFIX) && name != ID_HEADER);
             record.headers = Headers(own.cloned().collect());
-            // With the original id header, the failed topic would reject a second failure of this message as a
-            // duplicate.
+            // Keep the message id under another header name. With the original header, the failed topic would
+            // deduplicate a second failure of this message.
             let named = |wanted: &str| original.headers.0.iter().find(|(name, _)| name == wanted);
             if let Some((_, id)) = named(ID_HEADER).or_else(|| named(FAILED_ID_HEADER)) {
                 let header = (FAILED_ID_HEADER.to_owned(), id.clone());
@@ -282,7 +282,7 @@ impl FailedRecordForm {
     }
 }
 
-/// Returns whether a smaller record might be accepted. A proxy rejects a large body with its own error page.
+/// Returns whether a smaller record might be accepted after this error. That includes status 413 from a proxy.
 fn is_about_record(error: &CallError) -> bool {
     match error {
         CallError::Refused { status, .. } => {

@@ -17,7 +17,8 @@ use crate::subscribe::{SubscribeArgs, TopicReader};
 pub(super) struct GroupSource {
     pub(super) driver: MemberDriver<Queue>,
     idle: IdleMemberWarning,
-    /// Whether a job, poll or commit has succeeded since the last commit request. Paces the retries of a failed commit.
+    /// Whether a job, poll or commit has succeeded since the last commit request. A new commit request is sent only
+    /// then, so that a failing commit is not retried in a tight loop.
     pub(super) may_commit: bool,
 }
 

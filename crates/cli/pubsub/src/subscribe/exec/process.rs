@@ -44,7 +44,8 @@ impl Process {
         code?
     }
 
-    /// Sends SIGTERM to the command and its descendants, and SIGKILL after [`KILL_AFTER`].
+    /// Sends SIGTERM to the command and its descendants, and SIGKILL once the command has exited or [`KILL_AFTER`] has
+    /// passed.
     pub(super) async fn terminate(mut self) {
         let Some(group) = self.group else {
             return;

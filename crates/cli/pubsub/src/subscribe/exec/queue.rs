@@ -1,8 +1,8 @@
 //! The queue of fetched messages. It decides which may start, and up to which offset each partition can be committed.
 //!
 //! With `--jobs`, a message can overtake earlier messages that wait for a running command with the same key. A
-//! committed offset cannot express such a gap. So a revoked partition is released only after every message before the
-//! last started one has run.
+//! committed offset cannot express such a gap. So a revoked partition is released to its new owner only after every
+//! message up to the last started one has run and is committed. That period is the partition's *handover*.
 
 #[cfg(test)]
 mod tests;
@@ -24,7 +24,7 @@ pub(super) struct Queue {
     waiting: VecDeque<Job>,
     /// Keys of running messages. The next message with the same key waits.
     busy: SortedSet<Key>,
-    /// Empty without a group.
+    /// The commit state of each partition. Empty without a group.
     partitions: SortedMap<PartitionId, Partition>,
     /// In a group: the end of the last fetch in the member's partitions.
     fetched: Option<Positions>,
@@ -33,7 +33,8 @@ pub(super) struct Queue {
 #[derive(Debug)]
 pub(super) struct Job {
     pub(super) message: Message,
-    /// `None` without a group. The topic may be replaced by another of the same name while the job runs.
+    /// The message's partition, or `None` without a group. It is stored because the topic's name may refer to a new
+    /// topic id by the time the job ends.
     partition: Option<PartitionId>,
 }
 
@@ -42,14 +43,15 @@ pub(super) enum JobEnd {
     Done,
     /// The shutdown began before the command could start.
     NotStarted,
-    /// Its command ran without success. The message will be delivered again.
+    /// The message was not processed: its command failed or was terminated, or could not be run. A group will deliver
+    /// the message again.
     Unfinished,
 }
 
 #[derive(Debug, Default)]
 struct Partition {
     committed: u64,
-    /// The next offset to fetch; `None` after the membership was lost.
+    /// The next offset to fetch. `None` before the first fetch, and after the membership was lost.
     fetched: Option<u64>,
     /// The state of each fetched message that is not committed yet, by offset.
     open: SortedMap<u64, State>,
@@ -121,13 +123,14 @@ impl Queue {
         });
     }
 
-    /// Starts the next message whose key is free, among the first `window` waiting ones.
+    /// Starts the next message that no earlier message with the same key blocks, among the first `window` waiting ones.
     pub(super) fn start(&mut self, window: usize) -> Option<Job> {
         let mut candidates = self.waiting.iter().take(window);
         self.start_at(candidates.position(|job| self.is_free(job))?)
     }
 
-    /// Starts the next message whose key is free and that a later message of its partition has overtaken.
+    /// Starts the next unblocked message that is overtaken, which means that a later message of its partition has
+    /// already started.
     pub(super) fn start_overtaken(&mut self) -> Option<Job> {
         let partitions = self.partitions.iter();
         let ends: SortedMap<PartitionId, u64> = partitions
@@ -286,8 +289,8 @@ impl Partition {
     fn advance(&mut self, first: Option<u64>, next: u64) {
         if self.fetched.is_none() {
             // The response began at the group's committed offset. Even an empty response must be committed: the records
-            // before it may have been deleted, and the group moves on to a successor topic only after it has committed
-            // the end of this one.
+            // before it may have been deleted, and after a change of the topic's mode or partitions the group moves on
+            // only once it has committed the end of the old partitions.
             self.open = self.open.split_off(&first.unwrap_or(next));
             self.committed = first.unwrap_or(0);
             self.handover_end = 0;
@@ -297,7 +300,8 @@ impl Partition {
         self.fetched = self.fetched.max(Some(next));
     }
 
-    /// Drops the messages after the last started one. Returns whether any are left to finish or commit.
+    /// Marks the partition as revoked, and drops the messages after the last started one. Returns whether any messages
+    /// are left to finish or commit.
     fn revoke(&mut self) -> bool {
         let Some((end, fetched)) = self.started_end().zip(self.fetched) else {
             return false;

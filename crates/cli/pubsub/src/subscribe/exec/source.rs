@@ -19,7 +19,7 @@ pub(super) enum MessageSource {
     Standalone(Box<StandaloneSource>),
 }
 
-/// The end of one of a source's requests.
+/// The outcome of a request that a [`MessageSource`] has sent.
 #[derive(Debug)]
 pub(super) enum SourceEvent {
     Group(MemberEvent),

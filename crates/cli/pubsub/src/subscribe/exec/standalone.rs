@@ -18,7 +18,7 @@ type PollResult = Result<PollAnswer<'static>, CallError>;
 #[derive(Debug)]
 pub(super) struct StandaloneSource {
     pub(super) queue: Queue,
-    /// The topics of the last response. They are known only if topics can be paused.
+    /// The topics of the last response. They are parsed only if `can_pause_topics` is true.
     pub(super) topics: Topics,
     can_pause_topics: bool,
     /// The cursor of the last response.
@@ -107,7 +107,8 @@ impl StandaloneSource {
 
         if !self.paused.is_empty() {
             self.paused.complete(&mut answer)?;
-            // The cursor is held back by a slow key, so the notice about an open transaction must not be printed.
+            // The cursor may stand still only because topics are paused. Reset the stall detection, so that it does not
+            // blame an open transaction.
             reader.held_back = StalledCursor::default();
         }
         reader.on_poll(&mut answer)?;

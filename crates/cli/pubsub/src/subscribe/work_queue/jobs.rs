@@ -45,7 +45,7 @@ struct Runner {
     phase: watch::Sender<Phase>,
     jobs_max: usize,
     jobs: JoinSet<Outcome<JobEnd>>,
-    /// The leases without an answer, by their id.
+    /// The leases that are not yet acked, nacked, rejected or released, by their id.
     leases: SortedMap<String, Lease>,
 }
 

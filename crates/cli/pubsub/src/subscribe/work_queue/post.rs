@@ -113,7 +113,7 @@ impl Poster {
         }))
     }
 
-    /// Returns the number of messages that the worker should hold.
+    /// Returns the number of messages that the worker should have leased at once.
     pub(super) fn capacity(&self) -> usize {
         self.breaker.lock().capacity()
     }

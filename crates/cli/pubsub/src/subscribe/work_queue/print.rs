@@ -72,7 +72,7 @@ impl QueuePrinter {
                 reader.queue_output().await?;
                 reader.stdout.taken().await
             };
-            // Lost leases are ignored here, because the acknowledgement reports them.
+            // Lost leases are ignored here, because `acknowledge` reports them.
             while_leased(&self.source.worker, &self.leases, drop, read).await?;
 
             // The batch grows while the pipe is read quickly. A slow reader gets one message at a time.

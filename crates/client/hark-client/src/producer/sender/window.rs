@@ -1,4 +1,4 @@
-//! Limits the bytes that a producer has in flight to the amount that its link can transfer in a short time.
+//! Limits the bytes that a producer has in flight to the amount that its network link can transfer in a short time.
 //!
 //! On a slow link, concurrent uploads starve new connections and overtake each other, and a batch that arrives before
 //! its predecessor must be sent again.
@@ -27,7 +27,7 @@ struct State {
     limit: usize,
 }
 
-/// A batch's share of the window.
+/// A batch's reservation of bytes in the [`Window`], which is released on drop.
 #[derive(Debug)]
 pub(super) struct Permit<'a> {
     window: &'a Window,
@@ -65,8 +65,8 @@ impl Window {
         }
     }
 
-    /// Lifts the limit until the next slow acknowledgement, so that batches do not have to wait for other batches to
-    /// fail.
+    /// Lifts the limit, so that waiting batches are not blocked by batches that keep failing. The next acknowledgement
+    /// that takes longer than [`TARGET`] sets a limit again.
     pub(super) fn open(&self) {
         self.state.lock().limit = usize::MAX;
         self.changed.notify_one();
@@ -83,7 +83,8 @@ impl Window {
 }
 
 impl Permit<'_> {
-    /// Adapts the limit to the time that the batch took.
+    /// Sets the limit to the bytes that can be transferred in [`TARGET`], at the throughput measured for this batch.
+    /// Only a batch that took longer than [`TARGET`] can lower the limit.
     pub(super) fn acknowledged(self) {
         let took = self.admitted.elapsed();
         let measured = (self.load as f64 * TARGET.div_duration_f64(took)) as usize;

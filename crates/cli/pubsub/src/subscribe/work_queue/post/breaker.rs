@@ -1,10 +1,10 @@
 //! A circuit breaker with slow start. It decides which job may send a request, and distinguishes a failing job from an
 //! outage of the endpoint.
 //!
-//! After a fault, all requests pause. One job at a time then probes the endpoint, starting with the job that has the
-//! fewest faults. If a single job causes the faults, the request of another job succeeds, which shows that the endpoint
-//! works. Only on that evidence is the failing job *charged*: its failure counts as one of its message's delivery
-//! attempts.
+//! A *job* is the delivery of one message. A *fault* is a failure that may mean an outage; see [`FaultKind`]. After a
+//! fault, all requests pause. One job at a time then probes the endpoint, starting with the job that has the fewest
+//! faults. If a single job causes the faults, the request of another job succeeds, which shows that the endpoint works.
+//! Only on that evidence is the failing job *charged*: its failure counts as one of its message's delivery attempts.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -16,10 +16,13 @@ const PAUSE_FIRST: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 /// The maximum backoff of a job that is rate limited while other jobs succeed.
 const JOB_PAUSE_MAX: Duration = Duration::from_secs(300);
-/// The maximum number of extra jobs that the worker takes in order to find a job that succeeds. It takes one for each
-/// failing job.
+/// The maximum number of extra messages that the worker leases in order to find one that the endpoint accepts. It
+/// leases one for each failing job.
 const SUSPECTS_MAX: usize = 32;
-/// The number of strikes at which a job is charged an attempt. A single strike is common at the start of an outage.
+/// The number of strikes at which a job's failure counts as a delivery attempt.
+///
+/// A job gets a strike when it alone fails after another job has succeeded. A single strike is common at the start of
+/// an outage.
 const STRIKES_MAX: u32 = 2;
 const CHARGED_IDS_MAX: usize = 256;
 
@@ -34,8 +37,8 @@ pub(super) struct Breaker {
     /// The number of responses that have shown the endpoint to work.
     responses: u64,
     failing: FailingJobs,
-    /// The ids of the most recently charged jobs. If the queue redelivers one of them, it is charged without new
-    /// evidence from another job's success.
+    /// The ids of the most recent jobs whose failure counted as a delivery attempt. If the queue redelivers one of
+    /// them, its next failure counts too, without waiting for another job to succeed.
     charged: VecDeque<String>,
     /// The jobs in the order of their arrival.
     jobs: Vec<Job>,
@@ -50,9 +53,11 @@ pub(super) struct Ticket(u64);
 pub(super) struct Fault {
     pub(super) kind: FaultKind,
     pub(super) retry_after: Option<Duration>,
-    /// True if the job has blocked later messages of its key for longer than the user allows. The job is then charged
-    /// without the evidence of another job's success, because the blocked messages cannot be tried. This case cannot be
-    /// distinguished from an outage, so the limit applies only if the user sets it.
+    /// True if the job has blocked later messages of its key for longer than the user allows.
+    ///
+    /// The failure then counts as a delivery attempt without the evidence of another job's success, because the blocked
+    /// messages cannot be tried. This case cannot be distinguished from an outage, so the limit applies only if the
+    /// user sets it.
     pub(super) has_blocked_too_long: bool,
 }
 
@@ -60,7 +65,7 @@ pub(super) struct Fault {
 pub(super) enum FaultKind {
     /// The request was not sent, so the job is not the cause.
     Unreachable,
-    /// Status 429, which never uses an attempt.
+    /// Status 429, which never counts as a delivery attempt.
     RateLimited,
     /// A timeout, a broken connection, or a status that reports one of them. Either the job or the endpoint is the cause.
     Failed,
@@ -68,7 +73,8 @@ pub(super) enum FaultKind {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Decision {
-    /// The job waits for another turn. No request is sent to the endpoint for the given duration.
+    /// The job must wait until [`Breaker::try_send`] lets it send again. No request is sent to the endpoint for the
+    /// given duration.
     Retry(Duration),
     CountAttempt,
 }
@@ -88,9 +94,10 @@ struct Job {
     state: JobState,
     not_before: Instant,
     backoff: Backoff,
-    /// The job's faults in the current outage.
+    /// The number of the job's faults in the current outage.
     faults: u32,
-    /// The value of `responses` at the job's first fault. The job is a suspect from then on.
+    /// The value of `Breaker::responses` at the job's first fault. From then on the job is a *suspect*: it may be the
+    /// cause of the faults.
     suspect_since: Option<u64>,
     /// The number of times that this job was the only failing job after another job had succeeded.
     strikes: u32,
@@ -120,7 +127,8 @@ impl Breaker {
         }
     }
 
-    /// Returns the number of jobs that the worker should hold. Each suspect (a job that has had a fault) allows one more.
+    /// Returns the number of messages that the worker should have leased at once. Each suspect (a job that has had a
+    /// fault) allows one more.
     pub(super) fn capacity(&self) -> usize {
         let suspects = self.jobs.iter().filter(|it| it.suspect_since.is_some());
         self.window + suspects.count().min(SUSPECTS_MAX)
@@ -145,7 +153,7 @@ impl Breaker {
         self.jobs.retain(|it| it.ticket != ticket);
     }
 
-    /// Returns the earliest time at which the job may get its turn.
+    /// Returns the earliest time at which the job may send a request.
     pub(super) fn due(&self, ticket: Ticket) -> Instant {
         let job = self.jobs.iter().find(|it| it.ticket == ticket);
         job.map_or(self.paused_until, |it| it.not_before.max(self.paused_until))
@@ -223,7 +231,8 @@ impl Breaker {
             }
         }
 
-        // The requests that were in flight at the start of an outage count as one fault.
+        // Only the first fault of an outage and failed probes advance the backoff. The other requests that were in
+        // flight when the outage began do not.
         let pause = if is_probe || !self.is_down {
             self.backoff.next_delay()
         } else {
