@@ -179,7 +179,8 @@ fn start(query: &BrowseQuery, now: Timestamp) -> Result<BrowseCursor, HttpError>
     }
 }
 
-/// Parses the value of `parameter`, which must come from this `field` of a response.
+/// Parses the cursor in the request parameter `parameter`. The client must have copied it from the response field
+/// `field`, and `fits` checks that it is that kind of cursor.
 fn parse_cursor(
     text: &str,
     parameter: &str,

@@ -66,7 +66,7 @@ impl HttpError {
         self
     }
 
-    /// Creates the error of a node whose current boot the controller has not registered yet.
+    /// Creates the error of a node that the controller has not registered since the node was started.
     pub fn not_registered(waits_for: &str) -> Self {
         let message = format!("not ready: waiting for {waits_for}");
         Self::new(ErrorCode::NotRegistered, message)
@@ -82,7 +82,8 @@ impl HttpError {
         self
     }
 
-    /// Adds the NDJSON position: the offending line, and the number of lines acknowledged before the error.
+    /// Adds details to the error of an NDJSON publish: the number of the offending line, and the number of lines
+    /// acknowledged before the error.
     pub(crate) fn at_line(mut self, line: Option<u64>, acknowledged: u64) -> Self {
         self.0.body.line = line;
         self.0.body.acknowledged = Some(acknowledged);

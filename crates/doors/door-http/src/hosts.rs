@@ -2,7 +2,8 @@
 //!
 //! An attacker's page can resolve its own domain to a node's address, and the browser then treats the node as
 //! same-origin. Only the host name reveals this. So a node rejects names that anyone could register, unless they are
-//! allowed with `--allow-host`. IP addresses and names without a dot cannot be registered, and are always accepted.
+//! allowed with `--allow-host`. IP addresses, names without a dot and names under `.localhost` cannot be registered,
+//! and are always accepted.
 
 use std::fmt;
 use std::net::IpAddr;

@@ -10,7 +10,8 @@ use crate::convert::decode;
 use crate::door::Door;
 use crate::error::HttpError;
 
-/// A reader's key filter, and its `last:N` start position, which counts only matching records.
+/// A reader's key filter, and its start position if that is `last:N` or `last-per-key`. `N` counts only matching
+/// records.
 #[derive(Debug, Default)]
 pub(crate) struct KeyedRead {
     pub(crate) filter: Option<KeyFilter>,
@@ -36,8 +37,8 @@ impl KeyedRead {
         Ok(Self { filter, last: None })
     }
 
-    /// If `from` is `last:N`, parses it and removes it from the request. If the request also has a cursor, `from` is
-    /// left in place, so that it is later refused like any other `from` that comes with a cursor.
+    /// If `from` is `last:N` or `last-per-key`, parses it and removes it from the request. If the request also has a
+    /// cursor, `from` is left in place, so that it is later refused like any other `from` that comes with a cursor.
     pub(crate) fn starting(
         mut self,
         cursor: Option<&str>,
@@ -50,12 +51,14 @@ impl KeyedRead {
         Ok(self)
     }
 
-    /// Returns `None` for a read without a filter or `last:N`, so that an ordinary read holds no allocation while it waits.
+    /// Boxes the parameters. Returns `None` if there is no filter, `last:N` or `last-per-key`, so that an ordinary read
+    /// holds no allocation while it waits.
     pub(crate) fn boxed(self) -> Option<Box<Self>> {
         (self.filter.is_some() || self.last.is_some()).then(|| Box::new(self))
     }
 
-    /// Returns the start position in one topic: the position of `last:N` if that was given, and otherwise `start`.
+    /// Returns the start position in one topic: the position of `last:N` or `last-per-key` if one was given, and
+    /// otherwise `start`.
     pub(crate) async fn start(
         &self,
         door: &Door,

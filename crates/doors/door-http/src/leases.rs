@@ -20,7 +20,8 @@ use crate::paced;
 use crate::poll::group_start;
 use crate::reply::{self, Reply};
 
-/// The time that a take is given to finish after its client has half-closed the connection.
+/// The time after the start of a take before which a half-closed connection does not cancel it. Some clients close
+/// their sending side right after the request, and still read the response.
 const CANCEL_DELAY: Duration = Duration::from_millis(50);
 
 /// `POST /take`: acknowledges leases, then waits for messages like a poll.
@@ -31,7 +32,7 @@ pub(crate) async fn take(
     Json(request, memory): Json<TakeRequest>,
 ) -> Reply {
     let mut take = take_of(request, door.client().now())?;
-    // Release the body's memory now: a take may wait for minutes, and keeps little of the body.
+    // Release the body's memory now, because a take may wait for minutes, and keeps little of the body.
     take.shrink();
     drop(memory);
 

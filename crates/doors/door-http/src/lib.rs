@@ -6,8 +6,8 @@
 //! in [`http_api`]. `door-http-admin` has the routes for administration and monitoring.
 //!
 //! A large response is encoded as fast as its client reads it (`paced.rs`), and is read again from the log if its
-//! memory was evicted (`memory/evictable.rs`). `mqtt_names.rs` serves `hark pub`, `hark sub` and the console: it
-//! publishes to MQTT names without a session, and subscribes to MQTT filters with a clean session.
+//! memory was evicted (`memory/evictable.rs`). `mqtt_names.rs` lets `hark pub`, `hark sub` and the console use MQTT
+//! topic names over HTTP: it publishes without an MQTT session, and subscribes to topic filters with a clean session.
 
 pub mod batches;
 pub mod brokers;

@@ -11,7 +11,8 @@ use login::LoginProof;
 use crate::error::TOKEN_CHALLENGE;
 use crate::route::HEALTH_PATHS;
 
-/// Routes whose clients may be unable to set headers: browsers, and the senders of webhooks. They accept a token in the query (RFC 6750, section 2.3).
+/// Routes whose clients may be unable to set headers: browsers, and the senders of webhooks. These routes accept a
+/// token in the query (RFC 6750, section 2.3).
 const QUERY_TOKEN_ROUTES: [&str; 3] = [
     "/topics/{topic}/stream",
     "/topics/{topic}/ws",

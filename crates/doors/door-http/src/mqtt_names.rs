@@ -1,4 +1,5 @@
-//! `/mqtt/publish` and `/mqtt/stream`: MQTT names and filters for clients that speak only HTTP.
+//! `/mqtt/publish` and `/mqtt/stream`: publishing to MQTT topic names and subscribing to MQTT topic filters, for
+//! clients that speak only HTTP.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -60,7 +61,7 @@ pub(crate) async fn publish(
         ..Record::default()
     };
 
-    // Each message repeats the name and the headers.
+    // Each record gets its own copy of the name and the headers, so the records can be far larger than the body.
     let repeated = template.size() + template.headers.len() * size_of::<Header>();
     let lengths = request.messages.iter().map(|it| repeated + it.len());
     let bytes: usize = lengths.sum();

@@ -76,7 +76,8 @@ struct Items {
 pub(crate) struct PacedResponse {
     door: Door,
     topic: TopicName,
-    /// The topic's id, or `None` if the items may be in any predecessor of the topic.
+    /// The id of the topic that holds the items. `None` if it is unknown, because some items may date from before a
+    /// change of mode or partitions, when the topic had another id. They are then read again by name and offset.
     id: Option<TopicId>,
     /// Additional JSON fields for each unsent item. Empty if the items have none.
     fields: VecDeque<String>,
@@ -87,7 +88,7 @@ pub(crate) struct PacedResponse {
     locations: Locations,
     form: ItemKind,
     separator: &'static [u8],
-    /// The progress within the first item.
+    /// The position up to which the first unsent item has been serialized.
     taken: TextPosition,
     /// Whether the first item's key and value are sent as text or base64. Kept across evictions.
     encodings: Option<Encodings>,
@@ -230,7 +231,8 @@ impl PacedResponse {
 
         let (has_written, is_first) = self.items.with(write).unwrap_or_default();
         if is_first {
-            // Restart the eviction timer, because serializing a large record may have taken most of its time.
+            // Items are protected from eviction only for a short time. Restart that time, because preparing a large
+            // record for serialization may have used up most of it.
             self.items.renew();
         }
         has_written
@@ -290,7 +292,7 @@ impl PacedResponse {
     }
 }
 
-/// Takes the records if they are large enough to need pacing, and otherwise leaves them in place.
+/// Removes and returns the records if they are large enough to need a `PacedResponse`. Otherwise leaves them in place.
 pub(crate) fn if_large(records: &mut Vec<Delivered>) -> Option<Vec<Delivered>> {
     let bytes: usize = records.iter().map(|it| it.record.size()).sum();
     (bytes > UNCOUNTED_BYTES).then(|| std::mem::take(records))
@@ -329,7 +331,8 @@ pub(crate) fn poll(
     reply::encoded(paced.into_body())
 }
 
-/// Builds a paced response for a take. `rest` holds all fields except the records.
+/// Builds a paced response for the messages that a worker takes from a queue. `rest` holds all fields except the
+/// records.
 pub(crate) fn take(
     door: &Door,
     topic: TopicName,
@@ -381,8 +384,9 @@ impl Item {
             Self::Browsed(it) => (it.delivered.partition, it.delivered.offset),
             Self::Batch(partition, batch) => (*partition, batch.header().base_offset),
         };
-        // A record with the repeat header differs from the record that the log stores at its position. Give it size 0,
-        // which no stored record has, so that a reread after an eviction never mistakes the stored record for it.
+        // A record with `REPEAT_HEADER` is a key's current value, delivered in place of the outdated record that the
+        // log stores at this position. Give it size 0, which no stored record has, so that a reread after an eviction
+        // never mistakes the stored record for it.
         let is_marker = |it: &Header| it.name == REPEAT_HEADER;
         let bytes = match self {
             Self::Record(it) if it.record.headers.iter().any(is_marker) => 0,

@@ -180,7 +180,8 @@ impl PollQuery {
             .boxed())
     }
 
-    /// Returns the cursor that a member commits, and the cursor after which it reads.
+    /// Returns the cursor that a group member commits, and the cursor after which it reads. With `commit=false`,
+    /// `cursor` only serves as the read position.
     fn group_cursors<C>(
         &self,
         parse: fn(&str) -> Result<C, HttpError>,

@@ -225,7 +225,8 @@ pub(crate) fn accepted(topic: &TopicName, count: u64) -> Response {
     reply::json(StatusCode::ACCEPTED, &receipt)
 }
 
-/// Publishes one record, holding `memory` until it is acknowledged. With `acks=0`, only a delayed one has a receipt.
+/// Publishes one record, holding `memory` until it is acknowledged. Returns no receipt with `acks=0`, unless the record
+/// is scheduled for later delivery.
 async fn publish_one(
     door: &Door,
     topic: &TopicName,

@@ -1,7 +1,8 @@
 //! Streams a page of a queue's messages, whose JSON can be six times as large as their records.
 //!
-//! A failed message that was copied to the topic for failed messages is listed at the position of the original message.
-//! So if a page is evicted from memory, it cannot be read again from the listed positions.
+//! Unlike a poll's response (`paced.rs`), a page that is evicted from memory is not read again, and its client is
+//! disconnected. The listed positions would not find the records: a failed message is listed at its original position,
+//! although its record may be a copy in the topic for failed messages.
 
 use std::collections::VecDeque;
 use std::iter::from_fn;

@@ -44,7 +44,8 @@ impl RecordText {
         Self(vec![Part::Raw(bytes)])
     }
 
-    /// Splits a record into parts. Validating UTF-8 is slow, so the result is cached in `encodings`.
+    /// Splits a record into parts. `encodings` caches whether its key and value are sent as text or base64, because
+    /// deciding that requires a slow UTF-8 validation.
     pub(crate) fn new(delivered: &Delivered, encodings: &mut Option<Encodings>) -> Self {
         let record = &delivered.record;
         if record.size() <= WHOLE_BYTES_MAX {

@@ -83,7 +83,7 @@ pub const fn route(
 }
 
 impl RouteTable {
-    /// Only the routes of this crate.
+    /// The table with only the routes of this crate, without those for administration.
     pub(crate) const DATA: Self = Self::with_admin(&[]);
 
     /// Returns the routes of this crate, followed by those for administration.

@@ -22,7 +22,7 @@ pub struct DelayedListQuery {
     after: Option<String>,
 }
 
-/// `GET /topics/{topic}/scheduled`
+/// `GET /topics/{topic}/scheduled`: returns a page of the topic's messages that wait for their delivery time.
 pub(crate) async fn list(
     door: Door,
     Topic(topic): Topic,
@@ -53,7 +53,7 @@ pub struct CancelQuery {
     id: Option<String>,
 }
 
-/// `DELETE /topics/{topic}/scheduled/{id}`
+/// `DELETE /topics/{topic}/scheduled/{id}`: cancels a message that has not been delivered yet.
 pub(crate) async fn cancel(
     door: Door,
     path: Result<Path<(String, String)>, PathRejection>,

@@ -33,7 +33,7 @@ use crate::{BrokerMapListener, HostName, Origin, console, log_in, route};
 pub struct ServerOptions {
     /// The heartbeat interval of idle SSE and WebSocket streams.
     pub heartbeat: Duration,
-    /// The allowed host names, besides IP addresses and names without a dot.
+    /// The allowed host names, besides IP addresses, names without a dot and names under `.localhost`.
     pub hosts: Vec<HostName>,
     /// The origins that may send cross-origin requests.
     pub origins: Vec<Origin>,
@@ -41,7 +41,7 @@ pub struct ServerOptions {
     pub serves_console: bool,
     /// The directory with the node-to-node certificate, which `GET /status` reports.
     pub cluster_dir: Option<PathBuf>,
-    /// The fingerprint of the authority in that directory, which `GET /status` reports.
+    /// The fingerprint of the certificate authority in `cluster_dir`, which `GET /status` reports.
     pub cluster_authority: Option<String>,
     /// The data directory, which `GET /status` reports.
     pub data_dir: Option<PathBuf>,

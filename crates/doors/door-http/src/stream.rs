@@ -98,7 +98,8 @@ enum Step {
 struct Client {
     door: Door,
     connection: Arc<Connection>,
-    /// True for a browser's `EventSource`, which passes an id to its script only as part of an event.
+    /// True for a browser's `EventSource`. It passes an id to its script only as part of an event, so its stream begins
+    /// with an empty `unavailable` event.
     is_event_source: bool,
 }
 

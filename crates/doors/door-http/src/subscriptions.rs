@@ -28,7 +28,8 @@ pub(crate) async fn list(door: Door, _: NoQuery) -> Reply {
     reply::ok(&SubscribersAnswer { topics, node_names })
 }
 
-/// `POST /subscribe` and `POST /unsubscribe` without a group.
+/// Handles `POST /subscribe` and `POST /unsubscribe` without a group: subscribes a node to topics if `is_on` is true,
+/// and otherwise unsubscribes it.
 pub(crate) async fn change(
     door: &Door,
     node: Option<&NodeRef>,

@@ -62,7 +62,7 @@ mod messages {
     pub(super) use crate::share::messages::*;
 }
 
-/// A decoded request, which starts when it is first polled.
+/// The future that handles a decoded request. The handler starts when the future is first polled.
 pub type Job = BoxFuture<'static, Outcome>;
 /// The encoded response, if the request has one.
 pub type Outcome = Result<Option<SegmentedBuf>, CloseReason>;
@@ -83,7 +83,7 @@ pub struct Api {
     pub decodes: fn(&Bytes, i16) -> bool,
 }
 
-/// A request that its session has admitted, before it is decoded.
+/// A request that has passed the connection's login check, but has not been decoded yet.
 #[derive(Debug)]
 pub struct EncodedRequest<'a> {
     pub budget: &'a Budget,
@@ -92,7 +92,8 @@ pub struct EncodedRequest<'a> {
     pub frame: Frame,
 }
 
-/// The result of a handler, which returns either its response or `Result<Option<Response>, Close>`.
+/// The result of a handler in a uniform type. A handler returns either its plain response, or a `Result` if it may omit
+/// the response or close the connection.
 #[derive(Debug)]
 pub struct Reply<R>(pub Result<Option<R>, CloseReason>);
 
@@ -167,7 +168,8 @@ pub(crate) const fn overlaps(key: i16) -> bool {
     key == ApiKey::Produce as i16
 }
 
-/// Decodes a request. Fails for an API or version that is not advertised, as Kafka does.
+/// Decodes a request, and returns the job that handles it. As in Kafka, an API or version that is not advertised closes
+/// the connection, except that an unknown version of `ApiVersions` gets an error response.
 pub(crate) async fn start(
     kafka: &KafkaDoor,
     session: &Arc<Session>,

@@ -3,9 +3,9 @@
 //! A batch takes an [`AppendTicket`] when it arrives. It is validated concurrently with other batches, and then waits
 //! for the previous batch of its partition.
 //!
-//! A client retries a refused batch, and the batches that it had already sent behind it must not be stored before the retry.
-//! The leader cannot detect this for a producer that it does not know yet, or that is not idempotent. So this module refuses
-//! those later batches too:
+//! A client retries a refused batch, and the batches that it had already sent behind it must not be stored before the
+//! retry. The leader cannot enforce that order for a producer that it does not know yet, or that is not idempotent. So
+//! this module refuses those later batches too:
 //! - For an idempotent producer, it refuses every batch that continues the sequence of a refused one. A retry is accepted,
 //!   because it starts at an earlier sequence number.
 //! - For other producers, it refuses batches only after a redirect, until the first batch is sent again or the client pauses.

@@ -26,7 +26,8 @@ use crate::session::Context;
 #[derive(Debug, Clone)]
 pub struct Broker {
     pub id: NodeId,
-    /// The id under which clients see this node. It differs from `id` if the node shares its address with another node.
+    /// The broker id under which clients see this node. Nodes that share an address are all listed under the id of one
+    /// of them.
     pub listed_as: NodeId,
     pub host: StrBytes,
     pub port: i32,
@@ -118,8 +119,8 @@ pub fn brokers(cx: &Context) -> Result<Vec<Broker>, AccessDenied> {
     Ok(brokers)
 }
 
-/// Presents all nodes that share an address as one broker. That broker has the id of the live node with the lowest id,
-/// so that every node gives the same answer.
+/// Presents all nodes that share an address as one broker. That broker takes the lowest id among them, so that every
+/// node gives the same answer. Live nodes are preferred, and then those that have reported their address.
 fn merge_shared_addresses(brokers: &mut [Broker], is_guessed: impl Fn(NodeId) -> bool) {
     let rank = |it: &Broker| (it.is_fenced, is_guessed(it.id), it.id);
     let mut best = HashMap::new();

@@ -79,7 +79,8 @@ impl Frame {
             Err(_) if length > UNCOUNTED_FIELDS => {}
             decoded => return decoded.map_err(malformed),
         }
-        // A field has at least one byte.
+        // The request may have too many fields, so reserve memory and decode it again. A field takes at least one byte,
+        // so there are at most `length` fields.
         let fields = REQUEST_FIELDS_MAX.min(length);
         budget
             .grow(&mut self.memory, length + fields * FIELD_BYTES)
@@ -126,7 +127,8 @@ pub fn encode<R: Encodable + HeaderVersion>(
     frame.map_err(CloseReason::Unencodable)
 }
 
-/// Has no type parameter, so that it is compiled once for all APIs.
+/// Writes the length prefix, the header and the body of a response. It has no type parameter, so that it is compiled
+/// once for all APIs.
 fn encode_frame(
     correlation_id: i32,
     header_version: i16,

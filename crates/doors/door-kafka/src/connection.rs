@@ -23,7 +23,8 @@ use crate::error::CloseReason;
 use crate::session::Session;
 use crate::share::exchange::end_session;
 
-/// A request or response with its permit for being in flight. The permits bound the length of the channels.
+/// A request or response with its permit for being in flight. The channels between the steps are unbounded, so only the
+/// permits limit their length.
 struct InFlightMessage<T> {
     value: T,
     turn: OwnedSemaphorePermit,

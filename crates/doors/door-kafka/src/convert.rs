@@ -13,10 +13,10 @@ use uuid::Uuid;
 
 use crate::error::KafkaError;
 
-/// The size of a compiled regular expression.
+/// The maximum size of a client's regular expression once it is compiled.
 const PATTERN_BYTES_MAX: usize = 64 * 1024;
 
-/// Parses the name of a user topic.
+/// Parses a topic name, and refuses the names of internal topics.
 pub fn topic_name(name: &str) -> Result<TopicName, KafkaError> {
     let invalid = |why: String| KafkaError::new(ResponseError::InvalidTopicException, why);
     match name.parse::<TopicName>() {

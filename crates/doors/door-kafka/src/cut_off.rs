@@ -32,7 +32,7 @@ impl IsolationMonitor {
         }
     }
 
-    /// Returns true if a request should check whether the node is cut off.
+    /// Returns true if a request should check whether the node is cut off, which is at most once per `CHECK_INTERVAL`.
     pub(crate) fn is_check_due(&self, now: Instant) -> bool {
         let mut next = self.next_check.lock();
         let is_due = now >= *next;
@@ -52,8 +52,10 @@ impl IsolationMonitor {
     }
 }
 
-/// Runs a request to the coordinator of a group or a transactional id. If this node is found to be cut off before the
-/// request ends, makes the client look up the coordinator again. Between those checks the client is served normally, so
+/// Runs a request to the coordinator of a group or a transactional id.
+///
+/// If a check finds this node cut off before the request ends, fails with `NOT_COORDINATOR` and closes the connection,
+/// so that the client looks up the coordinator at another node. Between two checks the client is served normally, so
 /// that a member keeps its partitions while no node has a majority.
 pub(crate) async fn unless_cut_off<T>(
     cx: &Context,

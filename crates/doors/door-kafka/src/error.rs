@@ -42,7 +42,7 @@ pub enum CloseReason {
     Unencodable(String),
     #[error("{}", .0.message)]
     Refused(KafkaError),
-    /// Wrong credentials. The broker has logged them, at a limited rate.
+    /// The client's credentials are wrong. The broker has already logged the failed login, at a limited rate.
     #[error("{}", .0.message)]
     LoginRejected(KafkaError),
     #[error(

@@ -8,16 +8,19 @@
 //! listener/shared_port ─► connection/receive ─► codec ─► apis ─► broker::Client ─► connection/send
 //! ```
 //!
-//! Clients see a topic and its predecessors as one topic. `broker-topics/chain.rs` joins them for
+//! A change of mode or partitions replaces a topic with a successor, and keeps the old topic as its read-only
+//! predecessor. Clients see a topic and its predecessors as one topic. `broker-topics/chain.rs` joins them for
 //! `broker-publish/chain.rs`, `broker-read/chain` and `broker-groups/classic`. `broker-topics/routes.rs` chooses the
 //! node for each partition, and `brokers.rs` chooses that node's address. See `docs/decisions/2026-12-27-kafka.md` and
 //! `docs/decisions/2026-12-31-consumer-protocol.md`.
 //!
 //! # Share groups
 //! 1. `share/session.rs` turns acknowledged offsets into leases.
-//! 2. `share/exchange.rs` makes one call for a request. `broker-groups/queues/share/fetch.rs` answers and takes in one
-//!    write; each topic has a queue of its own.
-//! 3. `share/records.rs` joins the stored batches, and builds new ones for single records.
+//! 2. `share/exchange.rs` makes one call to the group's coordinator for each request.
+//!    `broker-groups/queues/share/fetch.rs` applies the acknowledgements and leases new records in one write. Each
+//!    topic of a share group has a queue of its own.
+//! 3. `share/records.rs` joins the stored batches, and builds new ones for records that are leased without the rest of
+//!    their batch.
 //!
 //! See `docs/decisions/2026-12-31-share-groups.md`.
 

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-/// Kafka's `connections.max.idle.ms`. Clients close their idle connections shortly before it.
+/// The time after which an idle connection is closed, like Kafka's `connections.max.idle.ms`. Clients close their idle
+/// connections shortly before that.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(600);
 /// The maximum number of Produce requests of one connection that run at the same time.
 pub(crate) const REQUESTS_IN_FLIGHT_MAX: u32 = 32;
@@ -18,10 +19,12 @@ pub const ACLS_DELETED_MAX: usize = 10_000;
 pub const REQUEST_FIELDS_MAX: usize = 500_000;
 /// The maximum length of a client id that the node stores. A longer id is truncated.
 pub(crate) const CLIENT_ID_CHARS_MAX: usize = 128;
-/// The length of the client id prefix that a connection keeps in order to notice a change. It is long enough to hold all of a
-/// secret that begins within the first [`CLIENT_ID_CHARS_MAX`] characters.
+/// The length of the client id prefix that a connection keeps in order to notice a change.
+///
+/// Only this prefix is checked for credentials, so it must hold all of a secret that begins within the
+/// [`CLIENT_ID_CHARS_MAX`] characters that are shown.
 pub(crate) const CLIENT_ID_BYTES_MAX: usize = 1024;
-/// The partitions of a share session.
+/// The maximum number of partitions in a share session.
 pub(crate) const SHARE_PARTITIONS_MAX: usize = 50_000;
 /// The maximum number of unacknowledged records in a share session. At this limit, the session's fetches return no
 /// records.

@@ -54,7 +54,7 @@ pub(crate) fn fence(
     })
 }
 
-/// Removes repeated names, each of which could otherwise add a large entry to a response.
+/// Removes repeated group names from a request, each of which could otherwise add a large entry to a response.
 pub fn distinct<T>(mut all: Vec<T>, name: fn(&T) -> &GroupId) -> Vec<T> {
     let mut seen = HashSet::new();
     all.retain(|it| seen.insert(name(it).clone()));
@@ -104,14 +104,14 @@ pub(crate) fn offset_code(error: &OffsetError) -> i16 {
     }
 }
 
-/// Returns the client's address as Kafka shows it.
+/// Returns the client's IP address with a leading slash, as Kafka shows it in a group's description.
 pub(crate) fn client_host(cx: &Context) -> Arc<str> {
     let address = cx.client().caller().address;
     let host = address.map(|it| format!("/{}", it.ip().to_canonical()));
     host.unwrap_or_default().into()
 }
 
-/// Runs a request to a group's coordinator, unless this node is cut off.
+/// Runs a request to a group's coordinator, but fails with `NOT_COORDINATOR` if this node is cut off from the majority.
 pub(crate) async fn at_coordinator<T>(
     cx: &Context,
     group: &GroupId,

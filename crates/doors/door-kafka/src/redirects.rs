@@ -17,7 +17,8 @@ const PARTITIONS_MAX: usize = 4096;
 pub(crate) struct LeaderRedirects(Mutex<HashMap<(TopicId, PartitionIndex), (NodeId, LeaderEpoch)>>);
 
 impl LeaderRedirects {
-    /// Returns true if another node leads the partition, and this connection has not been redirected in this epoch.
+    /// Returns true if another node leads the partition, and this connection has not been redirected in this leader
+    /// epoch. In that case, records the redirect.
     pub(crate) fn is_due(
         &self,
         me: NodeId,

@@ -32,7 +32,7 @@ pub struct KafkaDoor {
 pub enum Port {
     /// The client port, which also serves HTTP and gRPC.
     Main,
-    /// A port of `--kafka`, by its position.
+    /// An extra port that was opened with `--kafka`, by its index among those ports.
     Extra(usize),
 }
 
@@ -73,7 +73,7 @@ impl Service for KafkaService {
         Box::pin(connection::serve(self, stream, connection))
     }
 
-    /// Logs the reason, but does not send it, because the protocol has no connection-level error.
+    /// Closes the connection. The reason is logged but not sent, because the protocol has no connection-level error.
     async fn refuse(self: Arc<Self>, mut stream: Stream, connection: Connection, why: LimitError) {
         let why = match why {
             LimitError::PlainText => {

@@ -54,7 +54,7 @@ struct Identity {
 #[derive(Debug)]
 pub struct Context {
     pub version: i16,
-    /// The node, with the client's rights.
+    /// The handle to the node, with the client's rights.
     pub door: Door,
     pub(crate) session: Arc<Session>,
 }
@@ -91,7 +91,7 @@ impl Session {
         })
     }
 
-    /// Returns the broker, with the client's rights.
+    /// Returns the handle to the broker, with the client's rights.
     pub(crate) fn client(&self) -> Client {
         self.identity.lock().door.client().clone()
     }

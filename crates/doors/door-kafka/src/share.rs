@@ -17,7 +17,7 @@ use model::ErrorCode;
 use crate::error::KafkaError;
 use crate::membership::group_code;
 
-/// The type and the protocol type of a share group.
+/// The value that responses report as both the group type and the protocol type of a share group.
 pub const GROUP_TYPE: &str = "share";
 
 pub const fn group_state(has_members: bool) -> &'static str {

@@ -16,7 +16,8 @@ use crate::session::Context;
 /// producer, and forgetting a producer only costs it one retry.
 const REMEMBERED_MAX: usize = 64;
 
-/// The serial of the latest transaction that each producer has mentioned on a connection.
+/// For each producer, the latest of its transactions that this connection has seen. A transaction is identified by its
+/// serial, the sequence number within its transactional id.
 ///
 /// If the producer does not get a new epoch for each transaction, an EndTxn that was delayed on an abandoned connection
 /// could end the producer's next transaction (KAFKA-17754). So an EndTxn is valid only for the transaction that its own
@@ -54,7 +55,8 @@ pub(crate) fn new_id(id: &str) -> Result<TransactionalId, transactions::InvalidI
     }
 }
 
-/// Runs a request to the coordinator of a transactional id, unless this node is cut off.
+/// Runs a request to the coordinator of a transactional id, but fails with `NOT_COORDINATOR` if this node is cut off
+/// from the majority.
 pub(crate) async fn at_coordinator<T>(
     cx: &Context,
     id: &str,

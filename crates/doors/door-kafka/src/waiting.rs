@@ -19,7 +19,7 @@ use tokio::time::timeout;
 use crate::apis::{ApiTable, api_versions};
 use crate::codec::{HeaderPrefix, decode, encode};
 
-/// Connections are short, so that silent clients cannot occupy all slots.
+/// The maximum lifetime of a connection. It is short, so that silent clients cannot occupy all connection slots.
 const LIFETIME: Duration = Duration::from_secs(2);
 const FIELDS_MAX: usize = 1024;
 

@@ -38,7 +38,7 @@ pub(crate) trait Transport: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Transport for T {}
 
-/// The result of the handshake.
+/// The broker session and the connection settings that result from an accepted CONNECT.
 #[derive(Debug)]
 pub(crate) struct EstablishedSession {
     pub(crate) session: MqttConnection,
@@ -172,8 +172,8 @@ async fn run(
         let pump = poll_fn(|cx| match sending.pump(cx) {
             Err(end) => Poll::Ready(Some(end)),
             Ok(()) if sending.output.blocked_since() != blocked_since => Poll::Ready(None),
-            // The backlog has changed. Return to the main loop, so that the input can release its memory or resume
-            // reading.
+            // The session has handled or sent some packets. Return to the main loop, so that `Input` can release their
+            // memory or resume reading.
             Ok(()) if sending.backlog() != queued && (!may_read || sending.backlog().0 == 0) => {
                 Poll::Ready(None)
             }
@@ -291,7 +291,8 @@ impl SendHalf<'_> {
         holds_messages && self.session.is_memory_short()
     }
 
-    /// Drives the session and writes its packets, until the session or the socket has to wait.
+    /// Drives the session and writes its packets, until the session or the socket has to wait. Yields to other tasks
+    /// after `WRITES_PER_TURN` writes.
     fn pump(&mut self, cx: &mut Context<'_>) -> Result<(), CloseReason> {
         self.output.step = self.throttling.output_step();
         for _ in 0..WRITES_PER_TURN {
@@ -320,7 +321,8 @@ impl SendHalf<'_> {
         Ok(())
     }
 
-    /// Returns true if a packet was taken from the session.
+    /// Encodes pending PINGRESPs and the session's packets into the output buffer, while it has room. Returns true if
+    /// there was at least one packet.
     fn fill_output(&mut self) -> Result<bool, ProtocolFault> {
         let mut has_added = false;
         let mut time = None;
@@ -397,8 +399,9 @@ impl SendHalf<'_> {
         let final_packets = async {
             output.write(&mut stream).await?;
             match &end {
-                // DISCONNECT has no acknowledgement, so keep the connection open until the session is stored. Closing
-                // it then shows the client that its will can no longer be published, even after a crash.
+                // DISCONNECT has no acknowledgement, so keep the connection open until the session is stored. The close
+                // then tells the client that its DISCONNECT is durable: even after a crash, the node will not publish a
+                // will message that the DISCONNECT discarded.
                 CloseReason::Disconnect(_) => drop(timeout(STORE_TIMEOUT, stored).await),
                 CloseReason::Fault(fault) => {
                     limits.disconnect(&mut output.buffer, fault);

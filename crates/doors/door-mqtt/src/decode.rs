@@ -32,8 +32,8 @@ pub(crate) enum Packet {
 #[derive(Debug)]
 pub(crate) struct Decoder {
     version: Version,
-    /// True if the client is a bridge. In MQTT 3, a bridge gets the subscription options that it would request in MQTT
-    /// 5.
+    /// True if the client is a bridge from another broker. MQTT 3 has no subscription options, so a bridge implicitly
+    /// gets No Local and Retain As Published, which it would request in MQTT 5.
     is_bridge: bool,
     is_persistent: bool,
     aliases: Aliases,

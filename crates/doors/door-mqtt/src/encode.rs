@@ -21,7 +21,7 @@ use crate::frame::{Frame, Version, put_header};
 pub(crate) struct ClientLimits {
     pub(crate) version: Version,
     pub(crate) packet_bytes_max: usize,
-    /// Request Problem Information (section 3.1.2.11.7).
+    /// True if acknowledgements may include a reason string (Request Problem Information, section 3.1.2.11.7).
     pub(crate) wants_reasons: bool,
 }
 
@@ -327,7 +327,8 @@ impl ClientLimits {
     }
 }
 
-/// Writes nothing if the codec refuses the packet.
+/// Writes an MQTT 5 PUBLISH with its properties, but without its payload. Writes nothing if the codec refuses the
+/// packet.
 fn put_head_with_properties(to: &mut BytesMut, outgoing: &OutboundPublish, time: Timestamp) {
     let Delivery { entry, grant } = &outgoing.delivery;
     let given = entry

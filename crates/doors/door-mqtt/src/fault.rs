@@ -28,7 +28,8 @@ pub(crate) const TOO_LARGE: u8 = 0x95;
 pub(crate) const QUOTA_EXCEEDED: u8 = 0x97;
 pub(crate) const ADMINISTRATIVE_ACTION: u8 = 0x98;
 
-/// A reason code of version 5, and a text for the client and the log.
+/// The reason for refusing a packet or ending a connection: an MQTT 5 reason code, and a text for the client and the
+/// log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct ProtocolFault {
     pub(crate) code: u8,

@@ -5,7 +5,7 @@ use bytes::{BufMut as _, BytesMut};
 
 use crate::fault::{MALFORMED, ProtocolFault};
 
-/// The protocol of a connection.
+/// The MQTT version of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Version {
     V31,
@@ -18,7 +18,7 @@ pub(crate) enum Version {
 pub(crate) struct Frame {
     pub(crate) first_byte: u8,
     pub(crate) header_bytes: usize,
-    /// With the header.
+    /// The size of the whole packet, including the fixed header.
     pub(crate) bytes: usize,
 }
 
@@ -27,7 +27,7 @@ pub(crate) struct Frame {
 pub(crate) struct Fields<'a>(pub(crate) &'a mut [u8]);
 
 impl Frame {
-    /// Returns `None` until the header is complete.
+    /// Parses the fixed header at the start of `input`. Returns `None` if the header has not arrived completely.
     pub(crate) fn parse(input: &[u8]) -> Result<Option<Self>, ProtocolFault> {
         let Some((first_byte, rest)) = input.split_first() else {
             return Ok(None);
@@ -73,7 +73,7 @@ impl<'a> Fields<'a> {
         self.0.split_off_first_mut()
     }
 
-    /// Takes a string or binary data.
+    /// Consumes a field with a two-byte length prefix (a string or binary data), and returns its contents.
     pub(crate) fn sized(&mut self) -> Option<&'a mut [u8]> {
         let length = u16::from_be_bytes([*self.byte()?, *self.byte()?]);
         self.take(length.into())

@@ -136,7 +136,8 @@ pub(crate) fn report_limit(door: &Door, connection: &Connection, why: LimitError
     ClaimedIdentity::at(connection.client).report(door, &limit_fault(why));
 }
 
-/// Returns the CONNACK that refuses a client whose input so far is `received`.
+/// Returns the CONNACK that refuses a client. The result is empty unless `received`, the client's input so far, reveals
+/// its MQTT version.
 pub(crate) fn refusal(why: LimitError, received: &[u8]) -> Vec<u8> {
     let fault = limit_fault(why);
     let mut connack = BytesMut::new();

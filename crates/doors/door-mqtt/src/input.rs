@@ -120,8 +120,8 @@ impl Input {
                 return Poll::Ready(Err(ReadError::Gone));
             }
 
-            // Leave room for a fixed header after the received bytes. Without it, the codec would allocate after each
-            // packet.
+            // Reserve five extra bytes, the maximum size of a fixed header. Without them, the codec would reallocate
+            // the buffer after each packet to make room for the next header.
             buffer.reserve(bytes.filled().len() + 5);
             buffer.extend_from_slice(bytes.filled());
             Poll::Ready(Ok(()))

@@ -34,7 +34,7 @@ impl Output {
         self.payload.is_none() && self.buffer.len() < max
     }
 
-    /// Returns the time since which the bytes have been waiting for the client.
+    /// Returns the time at which writing became blocked, or `None` if all output has been written.
     pub(crate) const fn blocked_since(&self) -> Option<Instant> {
         self.blocked_since
     }

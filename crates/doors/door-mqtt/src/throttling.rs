@@ -38,8 +38,8 @@ impl<'a> ReadThrottle<'a> {
         self.activity.step(&self.tenant, Quota::BytesOutPerSecond)
     }
 
-    /// Records a read. Returns true each time that the client has been throttled for another half of its keep-alive
-    /// time.
+    /// Records a read, and returns true if an unrequested PINGRESP is due. One is due after every half of the
+    /// keep-alive time for which the client stays throttled.
     pub(crate) fn needs_pong(&mut self, now: Instant, keep_alive: Duration) -> bool {
         let delay = self.activity.delay(&self.tenant, Quota::BytesInPerSecond);
         if delay.is_zero() || keep_alive.is_zero() {

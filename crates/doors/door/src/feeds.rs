@@ -22,8 +22,8 @@ const READ_RECORDS_MAX: usize = 1024;
 pub(crate) struct FeedKey {
     pub(crate) topic: TopicName,
     pub(crate) options: ReadOptions,
-    /// True if the readers began with a snapshot. Their cursors record this, because it matters if the topic changes to
-    /// gossip mode.
+    /// True if the readers began with `last-per-key`. Their cursors carry a mark for that, so they cannot share cursors
+    /// with other readers. The mark affects which records they receive if the topic changes to gossip mode.
     pub(crate) follows_snapshot: bool,
     is_passive: bool,
 }
@@ -38,8 +38,8 @@ impl FeedKey {
         }
     }
 
-    /// Reads the records after `head`, with the rights of `door`. Returns `None` after an error, an unavailable partition or a
-    /// change of mode.
+    /// Reads the records after `head`, with the rights of `door`. Returns `None` if the result cannot be shared: the
+    /// read failed, a partition is unavailable, or the cursor has moved to another topic id, as after a change of mode.
     pub(crate) async fn read(
         &self,
         door: &Door,
@@ -54,7 +54,7 @@ impl FeedKey {
             wait,
         };
         let mut request = self.options.request(door, poll);
-        // Each reader counts its own deliveries.
+        // Keep this read out of the delivery metrics. Each reader counts the records when it receives them.
         request.is_repeated = true;
         let polled = door.client().poll(request).await.ok()?;
         let is_usual = polled.unavailable.is_empty()

@@ -21,7 +21,8 @@ pub fn parse_cursor(text: &str) -> Result<Cursor, Refusal> {
     })
 }
 
-/// Parses the cursor at which a reader of one topic continues. Also accepts the `head` cursor of a browsed page.
+/// Parses the cursor at which a reader of one topic continues. Also accepts the `head` cursor of a browse response,
+/// which points to the end of the topic.
 pub fn parse_read_cursor(text: &str) -> Result<Cursor, Refusal> {
     parse_cursor(text).or_else(|refusal| {
         let browsed: BrowseCursor = text.parse().map_err(|_| refusal)?;
@@ -52,7 +53,7 @@ pub fn parse_start(field: &str, text: &str, now: Timestamp) -> Result<ReadStart,
     start.map(ReadStart::from).ok_or_else(invalid)
 }
 
-/// Returns the time for which a poll or a take waits.
+/// Returns the long-poll timeout of a poll, or of a take from a queue, with the default and the upper limit applied.
 pub fn wait_time(millis: Option<u64>) -> Duration {
     let wait = millis.map_or(POLL_TIMEOUT_DEFAULT, Duration::from_millis);
     wait.min(POLL_TIMEOUT_MAX)
@@ -63,7 +64,7 @@ pub fn session_timeout(millis: Option<u64>) -> Duration {
     millis.map_or(SESSION_TIMEOUT_DEFAULT, Duration::from_millis)
 }
 
-/// Returns the number of messages that a take leases at most.
+/// Returns the maximum number of messages that a worker leases from a queue in one take. The default is 1.
 pub fn take_limit(max: Option<usize>) -> Result<usize, Refusal> {
     let invalid = || Refusal::new(ErrorCode::InvalidRequest, "'max' is at least 1");
     Some(max.unwrap_or(1))

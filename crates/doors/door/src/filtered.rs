@@ -31,7 +31,7 @@ use crate::{Door, ReadOptions, Refusal, memory_cost};
 pub const FILTER_IN_GROUP: &str = "a group or queue cannot filter by key, because its members share one position, and \
                                    would skip each other's messages";
 const FILTER_BYTES_MAX: usize = 1024;
-/// The number of scan steps that a poll may take even if its wait time has expired.
+/// The number of reads that a filtered poll may make even if its wait time has expired.
 const STEPS_MIN: usize = 16;
 /// The minimum wait time at which a poll uses a feed. A poll with a shorter wait must see every acknowledged record,
 /// but a feed may lag a little.
@@ -56,7 +56,7 @@ pub fn key_filter(
     prefix: Option<Bytes>,
     code: ErrorCode,
 ) -> Result<Option<KeyFilter>, Refusal> {
-    // A copy does not pin the request's buffer.
+    // Copy the bytes, because a slice would keep the request's whole buffer alive while the reader waits.
     let copy = |bytes: Bytes| match bytes.len() {
         ..=FILTER_BYTES_MAX => Ok(Bytes::copy_from_slice(&bytes)),
         _ => {
@@ -106,7 +106,7 @@ impl Door {
 
                 let mut request = options.request(self, poll.clone());
                 (request.max_records, request.wait) = scan.next_step(self).await;
-                // Only the matches count as delivered.
+                // Keep the scanned records out of the delivery metrics. Only the matches are counted, after the loop.
                 request.is_repeated = true;
                 let mut polled = self.client().poll(request).await?;
 
@@ -287,7 +287,7 @@ fn is_final(poll: &PollRequest, polled: &PollResponse) -> bool {
         || has_left_topic && poll.partitions.is_some()
 }
 
-/// Copies a small record, so that it does not keep the buffer of the whole read alive.
+/// Copies a small record, so that it does not keep the buffer of the whole read alive. A large record is not copied.
 fn detached(found: &Delivered) -> Delivered {
     let record = match found.record.size() {
         ..=PIECE_BYTES => truncated_copy(&found.record, usize::MAX),

@@ -13,7 +13,8 @@ const LAST_RECORDS_MAX: usize = 10_000;
 /// The maximum number of topics for `last:N`. It is low because each topic needs a separate search.
 const LAST_TOPICS_MAX: usize = 100;
 
-/// A start position before the newest records that match the reader's filter.
+/// A start position that depends on the topic's records: before the newest N records that match the reader's filter
+/// (`last:N`), or at the newest record of each key (`last-per-key`).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LastRecords {
     Count(usize),

@@ -8,8 +8,9 @@
 //! `docs/decisions/2027-01-02-key-filters.md`.
 //!
 //! # A new door
-//! It implements `listener::Service`, authenticates with [`Door`], and calls the `broker::Client` that it gets. It maps
-//! each `ErrorClass`, and the codes that are exceptions, to its own statuses.
+//! A door for another protocol implements `listener::Service`, authenticates with [`Door`], and calls the
+//! `broker::Client` that it gets. It maps each `ErrorClass` to a status of its protocol, and maps an `ErrorCode`
+//! separately only where the status of its class does not fit.
 
 mod connections;
 mod counters;
@@ -166,8 +167,8 @@ impl Door {
         self.listener().close().await;
     }
 
-    /// Authenticates a client without waiting. Returns `None` in the rare case that waiting is necessary; the caller
-    /// must then use [`Self::authenticate`].
+    /// Authenticates a client without waiting. Returns `None` if the login fails or has to wait. The caller must then
+    /// use [`Self::authenticate`], which also reports the error.
     pub fn authenticate_now(&self, visitor: &IncomingClient) -> Option<Self> {
         let principal = self
             .client
@@ -253,7 +254,8 @@ impl Door {
         Tls::mode(self.listener().tls())
     }
 
-    /// Returns warnings for the operator: an exposed or closed port, problems with certificates, a full budget, or an unfinished restore.
+    /// Returns warnings for the operator: an exposed or closed port, problems with certificates, encryption or token
+    /// issuers, a full budget, or an unfinished restore.
     pub fn warnings(&self) -> Vec<String> {
         let extra = self.shared.extra_ports.get().cloned().unwrap_or_default();
         let mut addresses = extra.addresses.iter().chain([&self.shared.address]);
@@ -296,7 +298,7 @@ impl Door {
         self.certificates().filter_map(|it| it.expires()).min()
     }
 
-    /// Commits a cursor of one topic or of several.
+    /// Commits the positions in `cursor` as the offsets of a consumer group. The cursor may cover one topic or several.
     pub async fn commit(
         &self,
         group: String,
@@ -319,8 +321,10 @@ impl Door {
         Ok(committed.await?)
     }
 
-    /// Applies a worker's answer (ack, nack, extend or reject) to its leases. Fails if no lease was accepted, so that a client
-    /// with a single lease cannot overlook the failure.
+    /// Applies a queue worker's ack, nack, extend or reject to its leases, and returns one result for each lease.
+    ///
+    /// If every lease is refused, the whole call fails, so that a client with a single lease cannot overlook the
+    /// failure.
     pub async fn answer(&self, answer: LeaseAnswer) -> Result<Vec<LeaseResult>, Refusal> {
         let results = self.client.answer(answer).await?;
         match results.first() {
@@ -357,8 +361,8 @@ impl Door {
         visitor
             .activity
             .set_sender(principal.user(), visitor.agent.as_deref());
-        // A client that uses the node's own token has no tenant. It gets a separate budget, so that it is still served
-        // while a user exhausts the memory.
+        // A client with the node's own token (the owner) is not a user, so it has no user name to look up a budget by.
+        // It gets a separate budget under the empty name, so that it is still served while a user exhausts the memory.
         let owner = principal.is_owner().then_some("");
         let client = Arc::new(self.client.for_caller(Caller {
             principal,

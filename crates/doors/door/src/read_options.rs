@@ -1,4 +1,4 @@
-//! The replica and the order of a read.
+//! The options of a read: the replica to read from, and the order of the records.
 
 use std::time::Duration;
 
@@ -34,12 +34,14 @@ impl ReadOptions {
         }
     }
 
-    /// Builds the read request for `poll`. Its byte limit shrinks while response memory is short.
+    /// Builds the read request for `poll`. Unless the read is ordered by time, its byte limit shrinks while response
+    /// memory is short.
     pub fn request(self, door: &Door, poll: PollRequest) -> ReadRequest {
         let mut request = ReadRequest::from(poll);
         request.copy = self.copy;
         if self.by_time {
-            // No byte limit here: merging by time needs a record from every partition.
+            // Do not apply the door's shrinking byte limit, because merging by time needs a record from every
+            // partition.
             request.order = ReadOrder::Time;
         } else {
             request.max_bytes = door.share().clone();

@@ -17,7 +17,7 @@ const NAME_BYTES: usize = 64;
 /// The estimated memory of one partition's positions.
 const PARTITION_BYTES: usize = 80;
 
-/// The topics of a reader.
+/// The topics that one poll or stream reads.
 #[derive(Debug, Clone, Copy)]
 pub enum ReaderTopics<'a> {
     /// One topic, and the selected partitions, or `None` if the reader reads all partitions.
@@ -25,15 +25,15 @@ pub enum ReaderTopics<'a> {
     Several(&'a TopicSet),
 }
 
-/// A reader's part of the budget for requests. Released when dropped.
+/// The memory that a poll or stream has reserved from the budget for requests. It is released when dropped.
 #[derive(Debug, Default)]
 pub struct ReaderMemory {
     _reservation: Reservation,
     _member: Option<MemberEntry>,
 }
 
-/// The group members that currently have a reader of many partitions. Each is stored as a hash of its group, consumer and
-/// topic.
+/// The group members that have an open poll or stream whose state is large enough to need a reservation. Each is stored
+/// as a hash of its group, consumer and topic.
 #[derive(Debug, Default)]
 pub(crate) struct ActiveMembers {
     hasher: RandomState,

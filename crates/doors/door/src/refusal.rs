@@ -20,13 +20,13 @@ pub struct Refusal {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RefusalDetails {
-    /// The partition holds the offsets `start..end`.
+    /// The requested offset is out of range. The partition holds the offsets `start..end`.
     OutOfRange {
         partition: PartitionIndex,
         start: Offset,
         end: Offset,
     },
-    /// Intact records continue at `resume_at`.
+    /// The requested records are damaged on disk. Intact records continue at `resume_at`.
     Damaged {
         partition: PartitionIndex,
         resume_at: Offset,

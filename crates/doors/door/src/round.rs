@@ -1,6 +1,8 @@
-//! Publishes a *round*: the messages that a stream has received since its previous round. The messages of a round are combined
-//! into few broker calls, and keep their order within each partition. Concurrent rounds could reorder messages, so a stream has
-//! only one round in flight.
+//! Publishes a *round*: the messages that a WebSocket or gRPC stream has received while its previous round was being
+//! published.
+//!
+//! The messages of a round are combined into few broker calls, and keep their order within each partition. Concurrent
+//! rounds could reorder messages, so a stream has only one round in flight.
 
 use broker::{
     Acks, Client, DelayedMessage, DeliveryTime, Publish, PublishOutcome, Receipt, ScheduleReceipt,
@@ -152,7 +154,8 @@ impl ConcurrentPublishes {
         lane.records.push(message.record);
     }
 
-    /// Returns the outcomes of each broker call.
+    /// Runs the broker calls concurrently. Returns the outcomes of each call, with the index of each message in the
+    /// round.
     fn publish<'a>(&'a self, client: &'a Client) -> BoxFuture<'a, Vec<Vec<(usize, Outcome)>>> {
         let mut calls = Vec::new();
         let mut schedules = Vec::new();
@@ -190,8 +193,8 @@ impl PartitionMessages {
             let PublishOutcome { receipts, refusal } =
                 match client.publish_each(publish, acks).await {
                     Ok(published) => published,
-                    // The broker rejected the whole call and wrote nothing. Bisect, so that only the offending record
-                    // fails.
+                    // The broker rejected the whole call and wrote nothing. Retry each half separately, so that in the
+                    // end only the offending record fails.
                     Err(error)
                         if matches!(
                             error.code(),
@@ -241,7 +244,7 @@ async fn schedule(
             Ok(receipts) => {
                 outcomes.extend(positions.zip(receipts.into_iter().map(receipt).map(Ok)));
             }
-            // Nothing was stored. Bisect, so that only the offending message fails.
+            // Nothing was stored. Retry each half separately, so that in the end only the offending message fails.
             Err(error)
                 if matches!(
                     error.code(),

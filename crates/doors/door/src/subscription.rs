@@ -29,7 +29,8 @@ use self::page::{Position, TopicRun};
 use self::source::Source;
 use crate::{Door, ReadOptions, ReaderMemory};
 
-/// Above this number of partitions, cursors are long, so only the last record of each fetch carries a cursor.
+/// Above this number of partitions, cursors are long, so only the last of the records that were read together carries a
+/// cursor.
 const CURSOR_PER_RECORD_PARTITIONS_MAX: usize = 64;
 /// Approximate memory overhead of one buffered record.
 const OVERHEAD_BYTES: usize = 128;
@@ -40,10 +41,13 @@ pub struct Subscription {
     door: Door,
     source: Source,
     filter: Option<Box<KeyFilter>>,
-    /// The registration with the topic's shared feed. Only a read of a whole topic without a group has one. It is set
-    /// only after the first poll, because that poll validates the cursor and sees all records published before it.
+    /// The registration with the topic's shared feed. Only an unfiltered read of one whole topic, outside a group, has
+    /// one.
+    ///
+    /// The first poll does not use the feed, because a feed does not validate the cursor, and may lag behind the
+    /// acknowledged records.
     subscriber: Option<Subscriber>,
-    /// `None` without a group.
+    /// The partitions that the group has assigned to this member. `None` without a group.
     assignment: Option<Assignment>,
     /// The position after the last item that was popped.
     cursor: Position,
@@ -58,7 +62,7 @@ pub struct Subscription {
     unavailable: Vec<(Option<TopicName>, PartitionIndex)>,
     /// The time of the broker's last response.
     polled: Instant,
-    /// The earliest time for the next poll.
+    /// The earliest time for the next poll. The pause keeps a long cursor from being sent with every record.
     next_poll: Instant,
     /// The bytes delivered since the subscription last yielded to other responses. Reset when the client has caught up.
     sent: usize,
@@ -74,7 +78,7 @@ pub struct MemberSettings {
     pub start: ReadStart,
     /// The time for which the consumer stays a member after its stream has ended.
     pub session_timeout: Duration,
-    /// The subscription overwrites `after` in these options.
+    /// The options of each poll. Their `after` is ignored, because the subscription reads after its own cursor.
     pub options: MemberOptions,
 }
 
@@ -192,12 +196,12 @@ impl Subscription {
         }
     }
 
-    /// Keeps the result of [`Door::reserve_reader`] until the subscription ends.
+    /// Holds the reservation from [`Door::reserve_reader`] until the subscription ends.
     pub fn keep_memory(&mut self, memory: ReaderMemory) {
         self.memory = memory;
     }
 
-    /// Delivers only the records that match. Has no effect in a group.
+    /// Restricts the subscription to the records whose key matches `filter`. Has no effect in a group.
     pub fn set_filter(&mut self, filter: Option<KeyFilter>) {
         self.filter = filter.map(Box::new);
     }
@@ -246,8 +250,10 @@ impl Subscription {
         self.assignment.as_ref()
     }
 
-    /// Returns about `bytes_max` bytes of the next items in encoded form, and advances the cursor past them. This works
-    /// only for items that the feed has encoded once for all subscribers.
+    /// Returns about `bytes_max` bytes of the next items in encoded form, and advances the cursor past them.
+    ///
+    /// The shared feed encodes these items once for all subscribers. Returns `None` if the next items do not come from
+    /// the feed in that form. The caller must then use [`pop`](Self::pop).
     pub fn pop_encoded(&mut self, encoding: &'static Encoding, bytes_max: usize) -> Option<Bytes> {
         let is_next = self.unavailable.is_empty() && !self.has_more();
         match (&self.subscriber, &mut self.cursor) {
@@ -302,8 +308,10 @@ impl Subscription {
     }
 }
 
-/// Returns the memory to reserve for items of these sizes. An item that is larger than any stored batch must be a slice
-/// of a decompressed batch, whose memory is already counted. Such an item is charged only enough to make it evictable.
+/// Returns the memory to reserve for items of these sizes.
+///
+/// An item that is larger than any stored batch must be a slice of a decompressed batch, whose memory is already
+/// counted. Such an item is charged just over `UNCOUNTED_BYTES`, because only data above that size can be evicted.
 pub fn memory_cost(sizes: impl Iterator<Item = usize>) -> usize {
     let memory_cost = |bytes| match bytes {
         ..=BATCH_BYTES_MAX => bytes + OVERHEAD_BYTES,

@@ -12,7 +12,7 @@ impl Door {
         self.shared.readers.slot(self.client.tenant())
     }
 
-    /// Describes the budgets that this node's users share.
+    /// Returns the usage of each node-wide limit that users share, such as those for connections and waiting readers.
     pub fn budgets(&self, monitor: &ClusterMonitor) -> Vec<BudgetUsage> {
         let listener = self.listener();
         let tenants = monitor.tenants();
@@ -58,7 +58,8 @@ impl Door {
                 && self.listener().assign(connection, tenant).is_ok()
     }
 
-    /// Returns a warning for each budget that is full. Returns none unless the client may describe the cluster.
+    /// Returns a warning for each budget that is full. Returns an empty list unless the client may describe the
+    /// cluster.
     pub(crate) fn budget_warnings(&self) -> Vec<String> {
         let Ok(monitor) = self.client.describe_cluster() else {
             return Vec::new();

@@ -1,4 +1,5 @@
-//! Runs the transaction of one request.
+//! Runs a transaction that a client submits in a single request: its messages, and optionally a group's commit or a
+//! queue's acks.
 
 use broker::{Receipt, TransactError, TransactInput, TransactMessage, TransactRequest};
 use model::TopicName;
@@ -9,7 +10,8 @@ use crate::Door;
 #[derive(Debug)]
 pub struct RequestedMessage {
     pub message: TransactMessage,
-    /// True if the client gave the message an id, a delay or an acknowledgement level.
+    /// True if the client gave the message an id, a delay or an acknowledgement level. A transaction refuses such a
+    /// message.
     pub has_options: bool,
 }
 

@@ -11,7 +11,7 @@ use crate::forwarded::forwarded_client;
 
 #[derive(Debug)]
 pub struct IncomingClient {
-    /// Credentials in the request take precedence over the connection's client certificate.
+    /// The client's credentials. Those in the request take precedence over the connection's client certificate.
     pub proof: LoginProof,
     pub address: SocketAddr,
     pub(crate) agent: Option<Arc<str>>,
@@ -19,8 +19,9 @@ pub struct IncomingClient {
 }
 
 impl Door {
-    /// Returns the client of a request. `proof` and `agent` come from the request, and `forwarded_for` holds the address lists
-    /// that proxies added to it.
+    /// Collects the credentials and the address of a request's client, without verifying the credentials.
+    ///
+    /// `proof` and `agent` come from the request, and `forwarded_for` holds the address lists that proxies added to it.
     pub fn visitor<'a>(
         &self,
         connection: &Connection,

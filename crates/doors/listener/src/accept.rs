@@ -102,9 +102,10 @@ impl Listener {
         }
     }
 
-    /// Opens an in-memory connection, as if a client on this machine had connected to `address` without TLS. It is
-    /// meant for tests with a paused clock. Such a clock advances while bytes are in transit in a real socket, but not
-    /// while they are in this pipe.
+    /// Opens an in-memory connection, as if a client on this machine had connected to `address` without TLS.
+    ///
+    /// It is meant for tests with tokio's paused clock. That clock skips ahead whenever all tasks are idle, which
+    /// happens while bytes are in transit in a real socket, but not while they are in this pipe.
     #[cfg(feature = "testing")]
     pub fn connect_in_memory(
         &self,
@@ -138,7 +139,7 @@ impl Listener {
     }
 
     pub async fn closing(&self) {
-        // The sender lives as long as `self`.
+        // The wait cannot fail, because the channel's sender lives as long as `self`.
         let _ = self.0.closing.subscribe().wait_for(|it| *it).await;
     }
 
@@ -216,7 +217,8 @@ impl Listener {
         self.0.cut_off.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Starts the task of a connection. Returns the socket if not even a reserve slot is free.
+    /// Takes a connection slot and starts the connection's task. Beyond the connection limit, the task runs in a
+    /// reserve slot and calls `Service::refuse`. If no reserve slot is free either, returns the socket.
     fn admit(
         &self,
         transport: Transport,
@@ -281,7 +283,7 @@ impl Listener {
         handshake_timeout: Duration,
     ) -> Option<(Stream, Connection)> {
         if let Some(tcp) = transport.tcp() {
-            // A failure only delays small responses.
+            // Ignore a failure, because without `TCP_NODELAY` small responses are only delayed.
             let _ = tcp.set_nodelay(true);
         }
 
@@ -314,9 +316,10 @@ impl Listener {
     }
 }
 
-/// Accepts a connection, and registers it with tokio again, so that its readiness comes from the kernel. Without that,
-/// tokio assumes that a newly accepted socket is readable. A wait for the first bytes would then end at once, and the
-/// first read would not notice that the client has disconnected.
+/// Accepts a connection, and registers it with tokio again, so that its readiness comes from the kernel.
+///
+/// Without that, tokio assumes that a newly accepted socket is readable. A wait for the first bytes would then end at
+/// once, and the first read would not notice that the client has disconnected.
 async fn next_connection(port: &TcpListener) -> io::Result<(TcpStream, SocketAddr)> {
     let (tcp, client) = port.accept().await?;
     Ok((TcpStream::from_std(tcp.into_std()?)?, client))

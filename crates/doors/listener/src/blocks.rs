@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 
-/// Must be a power of two.
+/// The size of a full block. It must be a power of two, because the first block grows by doubling.
 const BLOCK_BYTES: usize = 64 * 1024;
 
 #[derive(Debug, Default)]
@@ -25,7 +25,7 @@ impl BlockBuffer {
         self.blocks.len().saturating_sub(1) * BLOCK_BYTES + last
     }
 
-    /// Appends bytes, and applies `change` to each copied part, for example to unmask it.
+    /// Appends bytes, and applies `change` to each copied part, for example to unmask a WebSocket payload.
     pub fn push(&mut self, mut bytes: &[u8], mut change: impl FnMut(&mut [u8])) {
         self.length += bytes.len();
         while !bytes.is_empty() {

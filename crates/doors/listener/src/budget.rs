@@ -18,7 +18,8 @@ pub use self::users::UserBudgets;
 use crate::turns::ResponseScheduler;
 use crate::{LimitError, Limits, Listener};
 
-/// Responses up to this size are not counted against the budget: the connection limit bounds their total.
+/// Responses up to this size are not counted against the budget, because the connection limit already bounds their
+/// total size.
 pub const UNCOUNTED_BYTES: usize = 64 * 1024;
 /// Size of the chunks in which a large response is written.
 pub const PIECE_BYTES: usize = 16 * 1024;
@@ -26,8 +27,8 @@ pub const PIECE_BYTES: usize = 16 * 1024;
 const TURN_BYTES: usize = 64 * 1024;
 /// The minimum time for which a response that can be reread from the log keeps its memory before it may be evicted.
 const EVICTION_DELAY: Duration = Duration::from_millis(100);
-/// Limits on how many of a user's finished responses may wait for a memory reservation, and for how long. Such
-/// responses already occupy memory, so both limits are small.
+/// Limits on how many of a user's responses may wait for a memory reservation after they have been built, and for how
+/// long. Such responses already occupy memory, so both limits are small.
 const RESPONSES_WAITING_MAX: usize = 4;
 const RESPONSE_WAIT_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -37,8 +38,8 @@ pub struct Budget {
     node: Arc<NodeState>,
     memory: Memory,
     responses_waiting: Semaphore,
-    /// Limits this user's concurrent decompressions. It has as many permits as the node-wide semaphore, so another user
-    /// waits for at most one round of this user's decompressions.
+    /// Limits this user's concurrent decompressions. It has as many permits as the node-wide semaphore. So this user
+    /// cannot build up a long queue there, and another user waits behind at most one of its decompressions per CPU.
     decompressions: Semaphore,
 }
 
@@ -49,7 +50,7 @@ struct NodeState {
     /// Limits the number of finished responses that wait for a memory reservation, across all users. It has twice as
     /// many permits as one user may take.
     responses_waiting: Semaphore,
-    /// One permit per CPU.
+    /// Limits the concurrent decompressions of all users to one per CPU.
     decompressions: Arc<Semaphore>,
     turns: ResponseScheduler,
 }
@@ -82,7 +83,8 @@ impl Budget {
         &self.memory
     }
 
-    /// Yields to other responses if `sent` has reached the byte limit of one turn, and then resets `sent`. Cancel safe.
+    /// Lets other responses run once `sent`, the bytes sent since the last yield, has reached `TURN_BYTES`. Then resets
+    /// `sent`. Cancel safe.
     pub async fn take_turns(&self, sent: &mut usize) {
         if *sent >= TURN_BYTES {
             Box::pin(self.node.turns.next()).await;
@@ -97,7 +99,7 @@ impl Budget {
         taken.map_err(|PoolFull| self.exhausted())
     }
 
-    /// Grows a reservation to at least `bytes`: a parsed request can be larger than its text.
+    /// Grows a reservation to at least `bytes`. This is needed because a parsed request can be larger than its text.
     pub async fn grow(&self, hold: &mut Reservation, bytes: usize) -> Result<(), LimitError> {
         if bytes > hold.bytes() {
             hold.add(self.reserve(bytes - hold.bytes()).await?);
@@ -156,9 +158,10 @@ impl Budget {
         }
     }
 
-    /// Counts a large response against the budget, and splits it into chunks. This is for responses that cannot be read
-    /// again from the log, such as a topic list. The chunks end with an error if the client reads slowly while other
-    /// clients need the memory.
+    /// Counts a large response against the budget, and splits it into chunks.
+    ///
+    /// This is for responses that cannot be read again from the log, such as a topic list. The chunks end with an error
+    /// if the client reads slowly while other clients need the memory.
     pub async fn counted(
         &self,
         response: Bytes,

@@ -14,9 +14,10 @@ pub struct Keepalive {
     /// Number of intervals without input after which a client with no unread data counts as dead.
     intervals_max: u64,
     intervals_left: u64,
-    /// The input position at the last tick.
+    /// The number of bytes that had been received at the last tick. `None` before the first tick and after a restart.
     received: Option<u64>,
-    /// The output position up to which the client has read.
+    /// The number of sent bytes that the client is known to have read, because it has answered a ping that followed
+    /// them.
     confirmed: u64,
 }
 
@@ -42,7 +43,7 @@ impl Keepalive {
         self.intervals_left > 0
     }
 
-    /// Records the pong for the ping that was sent at this output position.
+    /// Records a pong. `sent` is the number of bytes that had been sent before its ping.
     pub const fn confirm(&mut self, sent: u64) {
         self.confirmed = sent;
     }

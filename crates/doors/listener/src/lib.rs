@@ -1,9 +1,8 @@
 //! Client connections for all doors, independent of their protocol: accepting, TLS, limits, memory budgets and shutdown.
 //!
-//! A [`Listener`] accepts connections, reads a proxy's header, performs the [`Tls`] handshake, and passes each [`Stream`]
-//! with its [`Connection`] to a [`Service`], which speaks the protocol.
-//! Requests and responses take their memory from their user's [`Budget`].
-//! [`SharedPort`] serves three protocols on one port.
+//! A [`Listener`] accepts connections, reads a proxy's header, performs the [`Tls`] handshake, and passes each
+//! [`Stream`] with its [`Connection`] to a [`Service`], which speaks the protocol. Requests and responses take their
+//! memory from their user's [`Budget`]. [`SharedPort`] serves HTTP, Kafka's protocol and MQTT on one port.
 
 mod accept;
 mod blocks;

@@ -15,7 +15,7 @@ pub(crate) struct LogLimit {
 }
 
 impl LogLimit {
-    /// Admits `lines_max` lines in ten seconds.
+    /// Creates a limit of `lines_max` lines per ten seconds.
     pub(crate) const fn new(lines_max: usize) -> Self {
         Self {
             lines_max,

@@ -18,7 +18,8 @@ const STEPS_PER_SECOND: u64 = 16;
 #[derive(Debug)]
 pub(crate) struct Pacer {
     rate: Quota,
-    /// A copy of the connection's tenant, which saves a lock for each read and write.
+    /// The user whose rate limit applies. It is cached from the connection's `Activity`, to avoid a lock for each read
+    /// and write.
     tenant: Tenant,
     tenant_changes: u32,
     pause: Timer,

@@ -43,8 +43,8 @@ enum Preamble {
     Invalid(&'static str),
 }
 
-/// Consumes the PROXY header, if there is one, and no bytes after it. Returns the client's address. The caller must
-/// apply a timeout.
+/// Consumes the PROXY header, if there is one, and no bytes after it. Returns the client's address, or `proxy` if no
+/// header gives one. The caller must apply a timeout.
 pub(crate) async fn receive(
     tcp: &mut TcpStream,
     proxy: SocketAddr,

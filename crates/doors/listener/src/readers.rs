@@ -10,7 +10,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::LimitError;
 
-/// The timeout for a read when all reader slots are taken. It is long enough to return records that already exist.
+/// The timeout for a read that gets no reader slot, because the node's limit or the user's quota is reached. It is long
+/// enough to return records that already exist.
 const SLOTLESS_READ_TIMEOUT: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]

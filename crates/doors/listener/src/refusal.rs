@@ -39,8 +39,8 @@ impl ConnectionRejecter {
             let _ = timeout(WAIT_MAX.saturating_sub(self.waited), tcp.readable()).await;
             self.waited += started.elapsed();
         }
-        // Use the standard library's socket, because tokio may not know yet that the socket is ready. The socket stays
-        // non-blocking.
+        // Read and write through the standard library's socket, because tokio would not try until it has seen a
+        // readiness event. The socket stays non-blocking.
         let Ok(mut tcp) = tcp.into_std() else { return };
         let mut buffer = [0; RECEIVED_BYTES_MAX];
         let count = tcp.read(&mut buffer).unwrap_or(0);

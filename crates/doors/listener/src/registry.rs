@@ -121,7 +121,7 @@ impl Activity {
         }
     }
 
-    /// Returns the time to pause until the bytes that a tenant has transferred are within its rate limit.
+    /// Returns the time to pause until the traffic of a user (`tenant`) is back within its limit for `rate`.
     pub fn delay(&self, tenant: &Tenant, rate: Quota) -> Duration {
         match tenant.limit(rate) {
             Some(_) => tenant.delay(rate, self.now()),
@@ -143,8 +143,10 @@ impl Activity {
         let _ = self.dismissed.set(());
     }
 
-    /// Records that a web page of another site has opened the connection. Such a page must not use the rights that its
-    /// browser has without a password: the rights of anonymous clients, and those of a client certificate.
+    /// Records that a web page of another site has opened the connection.
+    ///
+    /// Such a page must log in with a password or token. It must not use the rights that its browser gets
+    /// automatically: the rights of anonymous clients, and those of a client certificate.
     pub fn mark_as_foreign_page(&self) {
         self.is_foreign_page.store(true, Relaxed);
     }

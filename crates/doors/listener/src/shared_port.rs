@@ -1,5 +1,5 @@
-//! Serves a text protocol, a binary protocol and MQTT on one port. The first byte that the client sends, after the TLS
-//! handshake if there is one, selects the protocol.
+//! Serves a text protocol (HTTP), a binary protocol (Kafka's) and MQTT on one port. The first byte that the client
+//! sends, after the TLS handshake if there is one, selects the protocol.
 
 use std::future::ready;
 use std::sync::Arc;
@@ -87,7 +87,8 @@ impl<T: Service, B: Service, M: Service> SharedPort<T, B, M> {
         // Boxed, so that the other branches do not enlarge the tasks of idle text connections.
         let boxed: BoxFuture<'static, ()> = match branch {
             DetectedProtocol::Mqtt => Box::pin(Arc::clone(&self.mqtt).serve(stream, connection)),
-            // The connection may have started in an MQTT slot, in which case it now needs an ordinary slot.
+            // If all ordinary slots were taken, the listener accepted the connection in an MQTT slot. It does not speak
+            // MQTT, so it needs an ordinary slot now.
             _ if !connection.slot.change_to(SlotKind::Ordinary) => {
                 Box::pin(Arc::clone(self).refuse_in_mqtt_slot(stream, connection))
             }

@@ -93,7 +93,7 @@ impl Slots {
     }
 
     async fn until(&self, holds: impl FnMut(&Counts) -> bool) {
-        // The sender lives as long as `self`.
+        // The wait cannot fail, because the channel's sender lives as long as `self`.
         let _ = self.taken.subscribe().wait_for(holds).await;
     }
 
@@ -132,8 +132,8 @@ impl Slot {
         *kind == new
     }
 
-    /// Increases the slot's weight to account for the memory of a TLS session. Returns false if that would exceed the
-    /// limit.
+    /// Exchanges an MQTT slot for one that also accounts for the memory of a TLS session, or else for a reserve slot.
+    /// Returns false if neither is free. Other kinds of slot are left unchanged.
     pub(crate) fn cover_tls(&self) -> bool {
         let is_too_small = *self.kind.lock() == SlotKind::Mqtt;
         !is_too_small || self.change_to(SlotKind::MqttWithTls) || self.change_to(SlotKind::Reserve)

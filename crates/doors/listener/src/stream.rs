@@ -104,7 +104,7 @@ impl Stream {
     pub fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match ready!(self.poll_peek(cx)) {
             Ok(Some(_)) => Poll::Pending,
-            // Many clients close without sending a TLS `close_notify`.
+            // Treat `UnexpectedEof` as a normal end, because many clients close without sending a TLS `close_notify`.
             Err(error) if error.kind() != ErrorKind::UnexpectedEof => Poll::Ready(Err(error)),
             _ => Poll::Ready(Ok(())),
         }
@@ -258,7 +258,7 @@ impl AsyncWrite for Stream {
     }
 }
 
-/// Performs a lingering close on a connection that has no [`Stream`].
+/// Closes the sending side of a socket that has no [`Stream`], and then discards its input for a while.
 pub(crate) async fn linger(mut tcp: TcpStream) {
     let _ = tcp.shutdown().await;
     let mut linger = LingeringClose::new();

@@ -15,7 +15,7 @@ use crate::slots::Slot;
 use crate::stream::linger;
 use crate::{Clients, Listener, TrustedProxy, is_trusted, proxy_protocol};
 
-/// The content type of the first TLS record.
+/// The first byte that a TLS client sends: the content type of a handshake record.
 pub const TLS_HANDSHAKE: u8 = 0x16;
 
 /// The size limit of rustls's send buffer. It is small, because draining that buffer does not count as progress for the
@@ -45,7 +45,8 @@ pub struct Tls {
 }
 
 impl TransportOptions {
-    /// Returns true if a connection from this address needs [`Transport::accept`].
+    /// Returns true if a connection from `peer` may begin with a PROXY header or a TLS handshake, and so needs
+    /// [`Transport::accept`].
     pub(crate) fn apply_to(&self, peer: SocketAddr) -> bool {
         self.tls.is_some() || is_trusted(&self.proxies, peer.ip())
     }
@@ -76,7 +77,8 @@ pub(crate) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
 impl Transport {
-    /// Reads a trusted proxy's header into `client`, and performs the TLS handshake if the client starts one.
+    /// Replaces `client` with the address in a trusted proxy's header, if there is one, and performs the TLS handshake
+    /// if the client starts one.
     pub(crate) async fn accept(
         mut tcp: TcpStream,
         client: &mut SocketAddr,
@@ -146,7 +148,7 @@ impl Transport {
         }
     }
 
-    /// Returns the stream below TLS.
+    /// Returns the underlying stream, bypassing TLS.
     pub(crate) fn raw_io(&mut self) -> Pin<&mut dyn Io> {
         match self {
             Self::Tls(stream) => Pin::new(stream.get_mut().0),

@@ -18,7 +18,7 @@ pub(crate) struct ResponseScheduler(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// The responses that yield without queueing.
+    /// The number of responses that are currently yielding to the runtime directly, without waiting in `queue`.
     yielding: usize,
     queue: VecDeque<oneshot::Sender<()>>,
     is_dispatching: bool,

@@ -51,7 +51,7 @@ pub(crate) fn line_record(line: PublishLine<'_>, block: &Bytes) -> Result<Record
 
 fn bytes_of(text: Cow<'_, str>, block: &Bytes) -> Bytes {
     match text {
-        // An empty slice may point anywhere, even outside the block.
+        // An empty string may point outside `block`, so do not derive a slice from its address.
         Cow::Borrowed("") => Bytes::new(),
         Cow::Borrowed(text) => block.slice_ref(text.as_bytes()),
         Cow::Owned(text) => Bytes::from(text),

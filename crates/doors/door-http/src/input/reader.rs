@@ -20,7 +20,7 @@ use crate::route::RouteTable;
 pub(crate) struct Reader {
     pub(crate) connection: Arc<Connection>,
     method: Method,
-    /// The route, if a browser may have sent the request for a link or an image.
+    /// The route's path pattern, if a browser may have sent the request for a link or an image. Otherwise `None`.
     link_to: Option<&'static str>,
 }
 
@@ -30,7 +30,8 @@ impl Reader {
         self.method == Method::HEAD
     }
 
-    /// Fails with this message if the request may come from a link or an image.
+    /// Fails with status 405 and the message `why` if a browser may have sent the request for a link or an image. Any
+    /// web page can cause such a request, so it must have no side effects.
     pub(crate) fn refuse_link(&self, why: &str) -> Result<(), HttpError> {
         let refusal = |route| Err(RouteTable::DATA.not_allowed(&self.method, route, Some(why)));
         self.link_to.map_or(Ok(()), refusal)

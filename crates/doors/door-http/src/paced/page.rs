@@ -20,7 +20,8 @@ pub(crate) fn page(
     truncate: Option<usize>,
     rest: &BrowseAnswer<'_>,
 ) -> Reply {
-    // Evicted records are read again by topic id, so split the records into one run for each predecessor of the topic.
+    // Evicted records are read again by topic id, and records from before a change of mode or partitions have another
+    // id. So split the page wherever the id changes.
     let mut runs: Vec<(TopicId, VecDeque<Item>)> = Vec::new();
     for record in records {
         match runs.last_mut() {

@@ -125,7 +125,7 @@ fn plain_poll(
     )?;
     Ok(MultiPollRequest {
         max_records: match (query.max, query.topic_ids) {
-            // Lists the topics without reading.
+            // With `topic_ids`, `max=0` is allowed: it lists the matching topics without reading records.
             (Some(0), Some(true)) => 0,
             (max, _) => max_records(max)?,
         },
@@ -179,7 +179,7 @@ fn respond(door: &Door, polled: MultiPollResponse, has_ids: bool) -> Reply {
         }
     }
 
-    // Each record repeats its topic's name.
+    // Count the topic's name for each record, because the JSON of each record repeats it.
     let sizes = polled.topics.iter().flat_map(|topic| {
         let records = topic.records.iter();
         records.map(|it| it.record.size() + topic.name.as_str().len())

@@ -249,7 +249,7 @@ fn after_stored_lines(refusal: HttpError) -> HttpError {
     refusal.with_message(|text| format!("{}{REMARK}", text.trim_end_matches(REMARK)))
 }
 
-/// Converts a publish error. For "record too large", names the line of the chunk's largest record.
+/// Converts a publish error. For `MessageTooLarge`, names the line of the chunk's largest record.
 fn refusal(error: impl Into<HttpError>, largest_line: u64) -> HttpError {
     let error: HttpError = error.into();
     let line = (error.code() == ErrorCode::MessageTooLarge).then_some(largest_line);

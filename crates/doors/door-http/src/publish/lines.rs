@@ -159,13 +159,14 @@ impl Chunk {
         topic: &TopicName,
         default: PublishTarget,
     ) -> Result<(), HttpError> {
-        // Check every line: concatenated files may each start with a byte order mark.
+        // Strip a byte order mark from every line, because the body may consist of several files that each start with
+        // one.
         let line = json_text(line)?.trim_ascii();
         if line.is_empty() {
             return Ok(());
         }
 
-        // The parser sees only this line, so its line number is always 1.
+        // The parser sees only this line, so its errors always say "line 1". Remove that misleading number.
         let in_line = |text: &str| text.replace(" at line 1 column ", " at column ");
         let parsed = parse_line(line, block, topic);
         let (named, mut record) = parsed.map_err(|refusal| refusal.with_message(in_line))?;
@@ -209,7 +210,8 @@ fn lines(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
     })
 }
 
-/// Parses a line into its placement and its record. `line` must be a slice of `block`.
+/// Parses a line into its record, and the partition and delivery time that it requests. `line` must be a slice of
+/// `block`.
 pub(crate) fn parse_line(
     line: &[u8],
     block: &Bytes,

@@ -9,7 +9,7 @@ use listener_http::websocket::frame::{
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Message {
-    /// Validated as UTF-8.
+    /// A text message, which has been validated as UTF-8.
     Text(Bytes),
     Binary,
     Ping(Bytes),
@@ -80,7 +80,7 @@ impl Decoder {
 
             let is_single_frame = is_whole && frame.is_final && self.message.is_none();
             if is_single_frame {
-                // Fast path: a message in a single frame is not copied.
+                // Fast path: a message that is a single frame, and has arrived completely, is not copied.
                 self.frame = None;
                 let mut payload = input.split_to(here);
                 unmask(&mut payload, frame.mask);

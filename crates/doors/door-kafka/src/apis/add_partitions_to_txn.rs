@@ -48,7 +48,7 @@ pub(super) async fn handle(
 }
 
 /// Adds the partitions to the transaction. Returns `None` if all were added. Otherwise returns the error of each
-/// refused partition, except for partitions whose topic name or index is invalid.
+/// refused partition. If any topic name or index is invalid, adds nothing and returns an empty map.
 async fn add(
     cx: &Context,
     request: &AddPartitionsToTxnRequest,

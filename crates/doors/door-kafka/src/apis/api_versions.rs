@@ -1,8 +1,6 @@
 //! ApiVersions, versions 0 to 4.
 //!
-//! The consumer protocol (KIP-848) is not advertised during a rolling upgrade, because some clients choose it whenever
-//! it is offered. It is always advertised to librdkafka, which uses the protocol only if configured to, and then hangs
-//! without an error if it is not offered.
+//! Every client is offered the whole API table. From version 3 on, the response also lists the features in `FEATURES`.
 
 use std::future::{Ready, ready};
 use std::sync::atomic::Ordering;

@@ -62,7 +62,8 @@ async fn heartbeat(
         return Ok(response.with_member_epoch(request.member_epoch));
     }
 
-    // The pattern is matched again here, not at the coordinator, because only this node knows the member's rights.
+    // If the topics have changed since the member's pattern was matched, match it again. That is done here, not at the
+    // coordinator, because only this node knows the member's rights.
     let stale = reply
         .pattern
         .take_if(|(_, revision)| *revision != cx.client().topics_revision());

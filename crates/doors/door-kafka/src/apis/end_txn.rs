@@ -1,8 +1,9 @@
 //! EndTxn, versions 0 to 5. Version 5 starts a new epoch (KIP-890).
 //!
 //! Differences from Kafka:
-//! - Before version 5, the first request gets `CONCURRENT_TRANSACTIONS` if its connection has added nothing to the transaction;
-//!   see [`TransactionSerials`](crate::transactional::TransactionSerials).
+//! - Before version 5, the first attempt gets `CONCURRENT_TRANSACTIONS` if the transaction's partitions and groups were
+//!   all added on other connections. The client then retries; see
+//!   [`TransactionSerials`](crate::transactional::TransactionSerials).
 //! - A commit that was made with version 5 can be repeated with an earlier version, as Flink does after a restart.
 
 use broker::TransactionError;

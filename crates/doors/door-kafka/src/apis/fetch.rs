@@ -4,7 +4,8 @@
 //! - A response holds at most the door's read allowance of 8 MiB, unless its first batch is larger. When that limit cuts
 //!   responses short, the topics take turns at being first.
 //! - Leader epochs of requests are ignored, and those of batches are -1.
-//! - A node that does not lead a partition redirects the client once per connection and leader epoch, and then forwards.
+//! - A node that does not lead a partition responds with `NOT_LEADER_OR_FOLLOWER` once per connection and leader epoch.
+//!   If the client asks again, the node forwards the read to the leader.
 //! - A consumer with a rack is referred to an in-sync replica in that rack, which serves it without the leader. A replica that
 //!   stops receiving records refers the consumer back, because some clients ignore an error from a replica.
 //! - A node that is cut off from the majority responds with `NOT_LEADER_OR_FOLLOWER` every few seconds, and disconnects.
@@ -250,7 +251,7 @@ fn plan(
             Err(ResponseError::NotLeaderOrFollower)
         } else {
             Ok(match nearby(it.partition) {
-                // A referral has no records.
+                // The client is referred to another replica, so read no records. The read only validates the offset.
                 Some(node) if node != client.node() => {
                     (ChainPosition { max_bytes: 0, ..it }, Some(node))
                 }
@@ -276,7 +277,7 @@ fn size(bytes: i32) -> usize {
 }
 
 /// Runs the read as a long poll. If too many readers are waiting already, reads without waiting instead. The client
-/// still cannot spin, because the failed attempt to get a reader slot has already delayed it.
+/// still cannot poll in a tight loop, because `wait_for_records` fails only after a short timeout.
 async fn read_or_wait(
     cx: &Context,
     mut read: ChainReadRequest,
@@ -344,8 +345,11 @@ fn with_bounds(row: PartitionData, start: Offset, end: Offset) -> PartitionData 
         .with_last_stable_offset(end.to_wire())
 }
 
-/// Returns a control batch that advances a client's position to `next`. The batch covers only the offset before `next`,
-/// because kafkajs advances only as far as the offset of the batch's record.
+/// Returns a filler: a control batch that moves a client's position to `next`, past offsets that have no records for
+/// it.
+///
+/// The batch covers only the offset before `next`, because kafkajs advances only as far as the offset of the batch's
+/// record.
 fn filler(next: Offset) -> Option<Batch> {
     let last = Offset::new(next.get().checked_sub(1)?)?;
     let gap = CompactedRange {

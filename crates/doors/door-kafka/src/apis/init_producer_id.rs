@@ -4,8 +4,9 @@
 //! current id (version 3 and later). Such a producer may increment its epoch itself.
 //!
 //! Differences from Kafka:
-//! - A transaction's timeout may be an hour. The request waits for the abort of an open transaction, up to a second.
-//! - A node without a majority draws a random id between 2⁵² and 2⁵³.
+//! - A transaction's timeout may be up to an hour. If the id has an open transaction, the request waits up to a second
+//!   for it to be aborted.
+//! - A node that cannot reach a majority of the cluster assigns a random producer id between 2⁵² and 2⁵³.
 
 use std::time::Duration;
 
@@ -65,9 +66,9 @@ async fn init_transactions(
         }
         transaction_code(&error, cx.version >= FIRST_WITH_PRODUCER_FENCED)
     };
-    // Before the cluster was prepared for transactions, this node reported itself as the coordinator of every
-    // transactional id. Make the client look up the real coordinator now. Otherwise this node would have to forward all
-    // of the client's requests.
+    // The cluster sets up its transaction coordinators on first use. Until then, this node reported itself as the
+    // coordinator of every transactional id. If this request did the setup, make the client look up the real
+    // coordinator now. Otherwise this node would have to forward all of the client's requests.
     if client.prepare_transactions(&id).await.map_err(code)?
         && client.transaction_coordinator(&id) != Ok(client.node())
     {

@@ -1,6 +1,7 @@
 //! Metadata, versions 0 to 13.
 //!
-//! - Leader epochs are -1: a topic's successor starts again at 0, and clients ignore metadata with a lower epoch.
+//! - Leader epochs are reported as -1 (unknown). The real epochs restart at 0 when a topic is replaced by its
+//!   successor, as after a change of mode, and clients would ignore metadata with a lower epoch than before.
 //! - The node that responds names itself as the controller, because every node accepts administrative requests.
 //! - A topic that the request creates is returned at once.
 
@@ -25,7 +26,7 @@ use crate::session::Context;
 
 const FIRST_VERSION_WITH_IDS: i16 = 12;
 
-/// A topic's route, or its row with an error.
+/// The result of looking up a topic: the leaders and replicas of its partitions, or the response entry with the error.
 pub type Found = Result<TopicRoute, MetadataResponseTopic>;
 
 pub(super) async fn handle(
@@ -35,7 +36,7 @@ pub(super) async fn handle(
     let client = cx.client();
     let _memory;
     let found = match request.topics {
-        // Version 0 has no null array.
+        // A null list asks for all topics. Version 0 cannot encode null, and uses an empty list instead.
         Some(topics) if cx.version > 0 || !topics.is_empty() => {
             find(cx, topics, request.allow_auto_topic_creation).await
         }

@@ -1,7 +1,8 @@
 //! OffsetCommit, versions 2 to 9.
 //!
-//! The retention time is ignored. A negative offset other than -2 deletes the commit. In a group whose coordinator
-//! assigns the partitions, a commit for a partition of another member is reported as successful, but is not stored.
+//! The retention time is ignored. A negative offset other than -2 (earliest) deletes the commit. In a group whose
+//! coordinator assigns the partitions, a commit for a partition of another member is reported as successful, but is not
+//! stored.
 
 use broker::{ClassicError, CommittedOffset, OffsetError, PartitionMap};
 use groups::Error;

@@ -5,12 +5,13 @@
 //!
 //! Differences from Kafka:
 //! - Every acknowledgement means that the batch is on disk. A partition below its minimum ISR size also refuses `acks=1`.
-//! - `timeout_ms` counts as at least one second, and the broker gives up after ten.
+//! - A `timeout_ms` below one second is raised to one second. The broker gives up after ten seconds in any case.
 //! - A node that does not lead a partition responds with `NOT_LEADER_OR_FOLLOWER` once per connection and leader epoch, and
 //!   then forwards. With `acks=0` it forwards at once. The response never names the leader (KIP-951).
 //! - A batch that was sent behind a refused one gets `NOT_LEADER_OR_FOLLOWER`, so that it cannot overtake the retry.
-//! - In a gossip topic, and for a partition that only a predecessor had, the batch may be stored in another partition than
-//!   the requested one. It then has a derived producer id, and the response has a negative offset, which means unknown.
+//! - A batch may be stored in another partition than the requested one: in a gossip topic, or if a change of the topic
+//!   has removed the requested partition. The batch then has a derived producer id, and the response has a negative
+//!   offset, which means unknown.
 //! - A gossip topic refuses transactional batches. A batch without timestamps gets the time of its arrival.
 //! - If a request names a partition twice, both batches are appended. Kafka drops the first.
 
@@ -183,7 +184,7 @@ async fn writers<'a>(
 }
 
 impl ProduceContext<'_> {
-    /// Returns one row for each entry, in order.
+    /// Appends the batches concurrently, and returns the response entry of each partition, in request order.
     async fn run_all(
         &self,
         writers: &[Writer<'_>],
@@ -242,7 +243,8 @@ impl ProduceContext<'_> {
         }
     }
 
-    /// Returns a base offset from which the client derives a negative offset for every record of a batch.
+    /// Returns the base offset that reports a batch's offsets as unknown. Most clients add each record's index to the
+    /// base offset, so for them it must be low enough that every sum stays negative.
     fn unknown_offset(&self, batch: &Batch) -> i64 {
         if self
             .cx

@@ -1,12 +1,12 @@
 //! ShareFetch, versions 1 and 2.
 //!
-//! - Any node serves any partition, through the group's coordinator. None redirects.
+//! - Any node serves any partition, through the group's coordinator. No node redirects the client to a leader.
 //! - A response has the records of one topic, and normally at most 1,000. It may have up to 10,000 in order to end with a whole
 //!   batch. In the acquire mode `record_limit` it still stays within the requested number, and otherwise within 20 times that
 //!   number.
 //! - A fetch returns as soon as there is one record, and ignores `min_bytes`.
 //! - A connection has one share session.
-//! - A node that is cut off from the majority disconnects.
+//! - A node that is cut off from the majority of the cluster closes the connection.
 
 use std::time::Duration;
 

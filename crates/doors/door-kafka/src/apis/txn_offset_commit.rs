@@ -1,7 +1,7 @@
 //! TxnOffsetCommit, versions 0 to 5. Version 5 adds the group to the transaction implicitly (KIP-890).
 //!
-//! A negative offset other than -2 is ignored. In a group whose coordinator assigns the partitions, an offset for a
-//! partition of another member gets `ILLEGAL_GENERATION`, so that the producer aborts.
+//! A negative offset other than -2 (earliest) is ignored. In a group whose coordinator assigns the partitions, an
+//! offset for a partition of another member gets `ILLEGAL_GENERATION`, so that the producer aborts.
 
 use broker::{OffsetError, PartitionMap, TransactionContext, TransactionError};
 use groups::Error;

@@ -35,7 +35,7 @@ pub(super) struct Receiver<'a> {
     /// The permits for requests in flight. A request holds one permit until its response is sent. A request that must
     /// run alone holds all permits.
     turns: Arc<Semaphore>,
-    /// True if the last request runs alone.
+    /// True if the latest request must run alone, as every request other than Produce does.
     is_exclusive: bool,
 }
 

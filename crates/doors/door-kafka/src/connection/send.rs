@@ -1,4 +1,5 @@
-//! Sends responses. A large one counts against the memory budget, and is evicted if its client is slow.
+//! Sends responses. A large one counts against the memory budget. If its client reads slowly while memory is short, the
+//! response is dropped and the connection closed.
 
 use std::future::poll_fn;
 use std::io::{self, ErrorKind, IoSlice};
@@ -16,7 +17,7 @@ use crate::apis::Outcome;
 use crate::error::CloseReason;
 use crate::session::Session;
 
-/// The number of segments in one write.
+/// The maximum number of buffers in one vectored write.
 const SLICES_MAX: usize = 256;
 
 pub(super) async fn send_all(

@@ -27,8 +27,8 @@ const LOGIN_APIS: [ApiKey; 3] = [
     ApiKey::SaslHandshake,
     ApiKey::SaslAuthenticate,
 ];
-/// The requests with which a client may invalidate its own login. The client still receives the response to such a
-/// request.
+/// The APIs with which a client may invalidate its own login. Their requests are not aborted when the login ends, so
+/// that the client still receives the response.
 const ACCESS_APIS: [ApiKey; 2] = [ApiKey::DeleteAcls, ApiKey::AlterUserScramCredentials];
 /// The challenge with which OAUTHBEARER announces a refusal (RFC 7628, section 3.2.2).
 const INVALID_TOKEN: &str = r#"{"status":"invalid_token"}"#;
@@ -63,7 +63,7 @@ enum Step {
 
 #[derive(Debug, Clone)]
 pub(crate) enum Failure {
-    /// Wrong or malformed credentials, which the broker has logged.
+    /// The credentials are wrong or malformed. The broker has already logged the failed login.
     Rejected(KafkaError),
     Refused(KafkaError),
     /// A temporary failure, after which the client should retry. No response is sent, because the client would treat
@@ -88,7 +88,7 @@ impl Mechanism {
     }
 }
 
-/// The checks of a connection.
+/// The checks that a connection is logged in.
 impl Session {
     /// Returns true if a frame that begins with these bytes belongs to a login.
     pub(crate) fn is_login(&self, frame: &[u8]) -> bool {
@@ -96,7 +96,8 @@ impl Session {
         key.is_none_or(|it| is_one_of(it, &LOGIN_APIS)) || self.expects_raw_sasl()
     }
 
-    /// Decides whether a request may start.
+    /// Checks that the state of the login allows a request of the API `key`. Logs in a client that has only a
+    /// certificate, if that has not happened yet.
     pub(crate) async fn admit(&self, key: i16) -> Result<(), CloseReason> {
         let has_sasl = {
             let login = self.login.lock();
@@ -279,7 +280,8 @@ impl Session {
         let door = self.door();
         let visitor = self.visitor(&door, Some(LoginProof::Malformed(why)));
         door.authenticate(&visitor).await?;
-        // A cluster without users ignores all credentials.
+        // Only a cluster without users gets here, because it accepts any credentials. Refuse the malformed message
+        // anyway.
         Err(Failure::Refused(authentication_failed(why)))
     }
 

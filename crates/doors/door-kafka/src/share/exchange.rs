@@ -65,7 +65,7 @@ pub(crate) struct ShareExchangeOutcome {
 pub(crate) struct Row {
     pub(crate) ack_error: Option<KafkaError>,
     pub(crate) fetch_error: Option<KafkaError>,
-    /// Sorted by offset.
+    /// The leased records, sorted by offset.
     pub(crate) batches: Vec<LeasedBatch>,
 }
 
@@ -132,7 +132,8 @@ fn disconnect_if_cut_off(cx: &Context, session: &mut ShareSession, has_failed: b
     }
 }
 
-/// Completes once a call with the long-poll time `wait` is overdue while the node has no majority.
+/// Completes once a call to the coordinator has exceeded its long-poll time `wait` by `CUT_OFF_TIMEOUT`, and this node
+/// cannot reach a majority of the cluster.
 async fn until_cut_off(client: &Client, wait: Duration) -> GroupError {
     sleep(wait + CUT_OFF_TIMEOUT).await;
     while !is_cut_off(client) {
@@ -211,8 +212,10 @@ fn find_acks(
     acks
 }
 
-/// Adds releases to `acks` for the records of partitions that the request forgets and that another node now leads.
-/// Clients acknowledge those records neither here nor at the new leader.
+/// Adds releases to `acks` for the records held in `forgotten` partitions that another node now leads.
+///
+/// After a change of leader, clients acknowledge those records neither here nor at the new leader. Without the release,
+/// the records would stay locked until their locks expire.
 fn add_moved(
     client: &Client,
     session: &ShareSession,
@@ -345,8 +348,8 @@ async fn run(
     Ok(())
 }
 
-/// Runs the fetch as a long poll. Falls back to a fetch without waiting if too many readers are waiting already, or if
-/// the node shuts down during the wait.
+/// Runs the fetch as a long poll. If too many readers are waiting already, fetches without waiting instead. If the node
+/// shuts down during the wait, sends only the acknowledgements again, and leases no records.
 async fn fetch_or_wait(
     cx: &Context,
     session: &ShareSession,
@@ -461,7 +464,8 @@ impl ShareExchangeOutcome {
             }
             for (_, Row { batches, .. }) in self.rows.range_mut(partitions_of(id)) {
                 batches.order_by_key(|it| it.batch.header().base_offset);
-                // Only a redrive can lease the same position twice. The second lease is dropped from the response, and expires.
+                // The same offset can be leased twice only after a redrive, which puts failed messages back into the
+                // queue. The second lease is dropped from the response, and expires.
                 batches.dedup_by(|next, kept| {
                     next.batch.header().base_offset < kept.batch.next_offset()
                 });
@@ -470,7 +474,7 @@ impl ShareExchangeOutcome {
         }
     }
 
-    /// Returns the rows of each topic.
+    /// Converts each partition's result with `row`, and groups the results by topic.
     pub(crate) fn by_topic<T>(self, row: impl Fn(i32, Row) -> T) -> Vec<(TopicId, Vec<T>)> {
         let mut topics = Vec::<(TopicId, Vec<T>)>::new();
         for ((id, index), found) in self.rows {

@@ -132,7 +132,7 @@ impl Encodable for AnyShareAcknowledgeResponse {
 }
 
 impl Encodable for AnyShareOffsetsResponse {
-    /// Each structure ends with the number of its tagged fields, which is 0.
+    /// Encodes the response field by field. Each `put_u8(0)` ends a structure with the number of its tagged fields.
     fn encode<B: ByteBufMut>(&self, buf: &mut B, version: i16) -> Result<()> {
         let mut lags = self.lags.iter().filter(|_| version > WITHOUT_LAG);
 
@@ -195,7 +195,7 @@ fn get_byte(buf: &mut impl ByteBuf) -> Result<u8> {
     Ok(buf.try_get_u8().map_err(|_| NotEnoughBytesError)?)
 }
 
-/// Reads the length of a compact string or array. `None` is null.
+/// Reads the length of a compact string or array. Returns `None` if the value is null.
 fn get_length(buf: &mut impl ByteBuf) -> Result<Option<usize>> {
     let mut value = 0;
     for shift in (0..u32::BITS).step_by(7) {

@@ -41,7 +41,7 @@ pub(super) fn batches_of(records: &[LeasedRecord]) -> impl Iterator<Item = Lease
     })
 }
 
-/// Joins sorted batches. Also returns their delivery counts.
+/// Concatenates batches that are sorted by offset. Also returns their offset ranges, each with its delivery count.
 pub(crate) fn encode(batches: &[LeasedBatch]) -> (Bytes, Vec<AcquiredRecords>) {
     let size = batches.iter().map(|it| it.batch.bytes().len()).sum();
     let mut bytes = Vec::with_capacity(size);

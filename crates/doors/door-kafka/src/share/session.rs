@@ -35,7 +35,7 @@ type Position = (SharePartition, Offset);
 pub(crate) struct ShareSession {
     pub(super) group: String,
     pub(super) member: String,
-    /// The epoch of the next request.
+    /// The share session epoch that the next request must have.
     pub(super) epoch: i32,
     pub(super) partitions: SortedSet<SharePartition>,
     /// The duration of a lease, as the coordinator last reported it. Clients expect it in every response.
@@ -50,7 +50,7 @@ pub(crate) struct ShareSession {
     memory: PoolShare,
 }
 
-/// Records with consecutive offsets and leases.
+/// A range of leased records whose offsets and leases are both consecutive. `lease` is that of the first record.
 #[derive(Debug, Clone, Copy)]
 struct HeldRange {
     lease: Lease,
@@ -75,7 +75,7 @@ pub(super) enum AckKind {
     Renew,
 }
 
-/// One answer for records with consecutive offsets and leases.
+/// An acknowledgement of one kind for `count` records whose offsets and leases are both consecutive.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Ack {
     pub(super) partition: SharePartition,
@@ -170,7 +170,7 @@ impl ShareSession {
         is_complete.then_some(()).ok_or_else(not_held)
     }
 
-    /// Returns the releases of all leases in the matching partitions.
+    /// Returns acknowledgements that release all records held in the partitions for which `matches` is true.
     pub(super) fn releases(
         &self,
         matches: impl Fn(&SharePartition) -> bool,
@@ -190,7 +190,7 @@ impl ShareSession {
         }
     }
 
-    /// Replaces any earlier leases of the batch's records.
+    /// Remembers the leases of a batch that is sent to the client. They replace any earlier leases of the same records.
     pub(super) fn hold(&mut self, topic: TopicId, leased: &LeasedBatch, now: Instant) {
         let header = leased.batch.header();
         let offsets = header.base_offset..header.next_offset();
@@ -234,7 +234,8 @@ impl ShareSession {
         self.account();
     }
 
-    /// Returns the size to which a collection of `length` entries may grow.
+    /// Returns the number of partitions or leases that the memory budget allows the session, if it now has `length` of
+    /// them.
     fn allowed(&self, length: usize) -> usize {
         (length + self.memory.room() / ENTRY_BYTES).max(ENTRIES_MIN)
     }

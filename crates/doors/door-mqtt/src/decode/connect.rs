@@ -33,12 +33,12 @@ const WILL_OPTIONS: u8 = 0x38;
 const PASSWORD: u8 = 0x40;
 const USER_NAME: u8 = 0x80;
 
-/// A valid CONNECT.
+/// A decoded and validated CONNECT packet.
 #[derive(Debug)]
 pub(crate) struct ConnectPacket {
     pub(crate) limits: ClientLimits,
     pub(crate) is_bridge: bool,
-    /// Zero turns the timer off.
+    /// The client's keep-alive interval. Zero turns the keep-alive timeout off.
     pub(crate) keep_alive: Duration,
     pub(crate) proof: Option<LoginProof>,
     pub(crate) connect: MqttConnect,
@@ -108,7 +108,8 @@ fn prepare(mut body: Fields<'_>, version: Version) -> Option<(bool, bool)> {
     let given = *flags;
     let has = |flag| given & flag != 0;
 
-    // Always set the clean flag for the codec, which requires it if the client id is empty, although MQTT 5 does not.
+    // Hide the bridge bit from the codec, and always set the clean flag. The codec requires that flag if the client id
+    // is empty, although MQTT 5 does not. The real values are returned to the caller.
     *level &= !BRIDGE;
     *flags = given | CLEAN;
 
@@ -227,9 +228,10 @@ fn convert(
     })
 }
 
-/// Returns the login proof in a CONNECT. A user name without a password proves nothing, so the client's certificate
-/// decides the login. The exception is a user name that is a token. It is accepted because some devices can set only
-/// that field.
+/// Returns the credentials in a CONNECT.
+///
+/// A user name without a password is ignored, so that the client's certificate decides the login. The exception is a
+/// user name that is a token. It is accepted because some devices can set only that field.
 fn proof(user: Option<&ByteString>, password: Option<&Bytes>) -> Option<LoginProof> {
     let user = user.map_or("", |it| it);
     match password

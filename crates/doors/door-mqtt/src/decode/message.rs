@@ -24,7 +24,7 @@ const USER_PROPERTIES_MAX: usize = 4096;
 pub(super) struct Aliases(Vec<(NonZeroU16, ByteString)>);
 
 impl Aliases {
-    /// Returns the size of all names.
+    /// Returns the total size of the topic names that the aliases stand for.
     pub(super) fn bytes(&self) -> usize {
         self.0.iter().map(|it| it.1.len()).sum()
     }
@@ -110,7 +110,7 @@ pub(super) const fn qos(qos: QoS) -> Qos {
     }
 }
 
-/// Refuses the character U+0000 (section 1.5.4).
+/// Fails if one of the strings or user properties contains the character U+0000 (section 1.5.4).
 pub(super) fn check_texts<const N: usize>(
     texts: [Option<&ByteString>; N],
     pairs: &[UserProperty],

@@ -51,7 +51,8 @@ struct Feed {
 
 #[derive(Debug, Default)]
 struct State {
-    /// The feed's recent records. `None` unless the feed is running and has found the end of the topic.
+    /// The records that the feed has read recently. `None` unless the feed is running and has found the end of the
+    /// topic.
     recent: Option<RecentRecords>,
     is_running: bool,
     stopped_at: Option<Instant>,
@@ -60,7 +61,8 @@ struct State {
     /// The waiting readers. When a reader is woken, it receives the position up to which no record has matched its filter.
     waiters: SortedMap<WaiterKey, oneshot::Sender<Arc<Cursor>>>,
     waiters_added: u64,
-    /// The number of waiting prefix filters, by the length of the prefix.
+    /// The number of waiting prefix filters, by the length of the prefix. Only the prefixes of these lengths need to be
+    /// looked up for a record's key.
     prefix_lengths: SortedMap<usize, usize>,
 }
 
@@ -160,8 +162,8 @@ impl<'a> KeySubscriber<'a> {
             }
 
             let mut state = feed.state.lock();
-            // Accept a cursor that is beyond the feed's head only if the poll has already read with it outside the
-            // feed, which validates the cursor.
+            // A cursor beyond the feed's head may be out of range, which the feed cannot tell. Accept such a cursor
+            // only if the poll has already made a read of its own, because the broker has then validated it.
             let recent = state
                 .recent
                 .as_ref()
@@ -230,7 +232,7 @@ impl Feed {
         });
     }
 
-    /// Follows the topic from its end, until no reader is left or anything unusual happens.
+    /// Follows the topic from its end, until no reader is left, or a read fails, has a gap or cannot be shared.
     async fn run(&self, door: &Door) -> Option<()> {
         let FeedKey { topic, options, .. } = &self.key;
         let end = door
@@ -325,8 +327,8 @@ impl State {
 }
 
 impl WaiterGuard<'_> {
-    /// Returns the position up to which no record has matched the filter. Returns `None` if `woken` has already delivered that
-    /// position.
+    /// Returns the position up to which no record has matched the filter. Returns `None` if the reader has already
+    /// received that position through `woken`.
     fn passed(&mut self) -> Option<Arc<Cursor>> {
         let state = self.feed.state.lock();
         if state.waiters.contains_key(&self.key) {

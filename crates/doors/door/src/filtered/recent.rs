@@ -25,7 +25,7 @@ const POSITION_BYTES: usize = 16;
 pub(super) struct RecentRecords {
     /// The position after the latest read.
     pub(super) head: Arc<Cursor>,
-    /// Consecutive reads that end at the head.
+    /// The buffered reads, oldest first. Each begins where the previous one ends, and the last ends at `head`.
     chunks: Evictable<VecDeque<Chunk>>,
     bytes: usize,
 }
@@ -77,8 +77,8 @@ impl RecentRecords {
         });
     }
 
-    /// Returns the matches after `cursor`, and moves the cursor past them. Stops after the chunk that reaches a limit. Returns
-    /// `None` if some records after the cursor are no longer buffered.
+    /// Returns the matches after `cursor`, and moves the cursor past them. Stops after the chunk in which the matches
+    /// reach `max_records` or `max_bytes`. Returns `None` if some records after the cursor are no longer buffered.
     pub(super) fn take(
         &self,
         cursor: &mut Cursor,
@@ -142,7 +142,7 @@ impl Chunk {
         }
     }
 
-    /// Returns each key once.
+    /// Returns the distinct keys of the chunk's records.
     pub(super) fn keys(&self) -> impl Iterator<Item = &bytes::Bytes> {
         let runs = self
             .records

@@ -1,4 +1,5 @@
-//! Consecutive items of a [feed](super::feed), with their encodings.
+//! A chunk holds consecutive records and gaps that a [feed](super::feed) has read, and caches them in each door's wire
+//! format.
 
 use std::collections::VecDeque;
 
@@ -20,7 +21,7 @@ const POSITION_BYTES: usize = 32;
 /// A door's wire format for streamed items. Must be a `static`, because encodings are compared by address.
 #[derive(Debug)]
 pub struct Encoding {
-    /// False if the door sends the cursor separately.
+    /// True if encoded items include their cursors. False if the door sends the cursor separately.
     pub has_cursors: bool,
     /// Appends an encoded item to the buffer. The last argument is the cursor after the item, if one is to be sent.
     pub write: fn(&mut Vec<u8>, &Delivery, Option<String>),
@@ -32,7 +33,8 @@ pub(super) struct Chunk {
     pub(super) after: Cursor,
     items: Vec<Delivery>,
     pub(super) size: DeliverySize,
-    /// True for a record so large that each subscriber sends it at its own pace, instead of from a shared encoding.
+    /// True if the chunk consists of one record larger than `PIECE_BYTES`. Each subscriber encodes such a record
+    /// itself, as fast as its client reads, instead of using a shared encoding.
     pub(super) is_large: bool,
     pub(super) read_at: Instant,
     encoded: Vec<(&'static Encoding, Bytes)>,

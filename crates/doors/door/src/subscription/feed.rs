@@ -50,7 +50,7 @@ pub(super) struct Subscriber {
     reason = "a return value, which is never stored"
 )]
 pub(super) enum FeedOutcome {
-    /// [`Subscriber::take_encoded`] has items.
+    /// The next items are ready to be fetched with [`Subscriber::take_encoded`].
     Encoded,
     /// Items that the subscriber must still encode. May be empty.
     Page(Page),
@@ -76,8 +76,8 @@ struct State {
     version: u64,
     failures: u64,
     subscribers: usize,
-    /// The number of subscribers that wait for the next version. `due` counts those that waited for an earlier version and have
-    /// not been woken yet.
+    /// The number of subscribers that wait for `version` to change. When it changes, they are moved to `due`, which
+    /// counts the subscribers that have yet to be woken.
     waiting: usize,
     due: usize,
 }
@@ -281,7 +281,8 @@ impl Feed {
         state.read = Some(read.abort_handle());
     }
 
-    /// Reads the chunks after `head`. Returns `None` if the read is unusual (see [`FeedKey::read`]) or memory is short.
+    /// Reads the chunks after `head`. Returns `None` if the result cannot be shared (see [`FeedKey::read`]) or memory
+    /// is short.
     async fn read(&self, door: &Door, head: Cursor) -> Option<Vec<Chunk>> {
         let polled = self.key.read(door, &head, READ_WAIT).await?;
         let end = polled.cursor.clone();
@@ -346,7 +347,8 @@ impl State {
             })
         });
 
-        // The head of an idle feed may be in a predecessor of the subscriber's topic.
+        // If the head has another topic id than the cursor and no read is running, the head may be outdated, left in
+        // the topic as it was before a change of mode. The subscriber then does not count as behind the feed.
         let is_behind = |head: &Cursor| {
             !is_passed(head, cursor) && (head.topic() == cursor.topic() || self.read.is_some())
         };

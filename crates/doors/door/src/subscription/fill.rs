@@ -18,9 +18,10 @@ use super::{CURSOR_PER_RECORD_PARTITIONS_MAX, Delivery, Subscription};
 
 /// Maximum number of records that are prefetched and buffered for the client.
 const PREFETCH_RECORDS_MAX: usize = 1024;
-/// The pause between two polls of several topics, per entry of a long cursor. It limits how often that cursor is sent:
-/// the records that arrive during a pause share the next cursor. There is no pause if the records are larger than the
-/// cursor.
+/// The pause between two polls of several topics is this time multiplied by the number of entries in the cursor.
+///
+/// The pause limits how often a long cursor is sent: the records that arrive during a pause share the next cursor.
+/// There is no pause if the records are larger than the cursor.
 const CURSOR_INTERVAL_PER_ENTRY: Duration = Duration::from_micros(100);
 const CURSOR_INTERVAL_MAX: Duration = Duration::from_millis(200);
 /// The approximate length of one entry in a cursor of several topics.
@@ -96,7 +97,8 @@ impl Subscription {
         })
     }
 
-    /// Works like [`fill`](Self::fill). Returns `None` if the subscription must poll without the feed.
+    /// Waits for items from the shared feed, with the same result as [`fill`](Self::fill). Returns `None` if the
+    /// subscription must poll without the feed.
     fn fill_from_feed(
         &mut self,
         until: Instant,
@@ -179,7 +181,8 @@ impl Subscription {
             (&mut self.source, &mut self.cursor, &page.end)
             && new.topic() != old.topic()
         {
-            // The topic was created, recreated, or switched its mode: read the new topic from its start.
+            // The topic id has changed: the topic was created, recreated, or changed its mode. Read the new topic from
+            // its start. After a change of mode, drop the selection of partitions, because they may no longer exist.
             let is_new = !self.door.client().has_topic(old) || new.awaits_topic();
             *old = Cursor::new(new.topic(), []).with_snapshot(new.snapshot().cloned());
             poll.partitions = poll.partitions.take().filter(|_| is_new);

@@ -25,7 +25,7 @@ pub(super) enum Position {
 pub(super) struct Page {
     /// The records and gaps, topic by topic.
     pub(super) items: VecDeque<Delivery>,
-    /// The topics of `items`. Empty for a poll of one topic.
+    /// The topics of `items` in order, each with its number of items. Empty for a poll of one topic.
     pub(super) runs: VecDeque<TopicRun>,
     /// The position before the first item. It is set only if it can differ from the position at which the poll started.
     pub(super) start: Option<Position>,
@@ -130,7 +130,7 @@ impl Page {
         }
     }
 
-    /// Returns whether the group has not assigned partitions to this member yet.
+    /// Returns true if this member is still waiting for its first assignment from the group.
     pub(super) fn awaits_assignment(&self) -> bool {
         (self.assignment.as_ref()).is_some_and(|it| it.generation == 0)
     }

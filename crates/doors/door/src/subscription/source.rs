@@ -65,7 +65,7 @@ impl Source {
         }
     }
 
-    /// Returns `None` without a group.
+    /// Returns the group member's session timeout, or `None` without a group.
     pub(super) fn session_timeout(&self) -> Option<Duration> {
         match self {
             Self::Topic(..) | Self::Topics(_) => None,

@@ -180,7 +180,7 @@ impl From<BatchError> for Rejection {
         let code = match error {
             TrailingBytes(_) => return missing(),
             Crc { .. } | BadLength(_) | BadMagic(3..) => CorruptMessage,
-            // Producers split such a batch and retry.
+            // After `MESSAGE_TOO_LARGE`, producers split the batch and retry.
             TooLarge { .. } | TooManyRecords(_) => MessageTooLarge,
             Timestamp(_)
             | TimestampOutOfBounds(_)

@@ -12,7 +12,7 @@ use crate::transactional::transaction_code;
 const FIRST_WITH_ABORTABLE: i16 = 11;
 const FIRST_THAT_ENROLS: i16 = 12;
 
-/// Returns `None` for a batch outside transactions.
+/// Returns the transaction that a batch belongs to, or `None` if the batch is not transactional.
 pub(super) fn of_batch(
     version: i16,
     id: Option<&TransactionalId>,
@@ -34,8 +34,8 @@ pub(super) fn of_batch(
     }))
 }
 
-/// Converts a transaction error for a Produce response. Clients do not expect a coordinator's error codes there. They
-/// do retry after `NOT_ENOUGH_REPLICAS`, without looking for another leader.
+/// Converts a transaction error for a Produce response. Clients do not expect a coordinator's error codes there, so
+/// temporary errors become `NOT_ENOUGH_REPLICAS`, which clients retry without looking for another leader.
 pub(super) fn refusal(version: i16, error: &TransactionError) -> KafkaError {
     let code = match transaction_code(error, false) {
         ResponseError::InvalidTxnState if version >= FIRST_WITH_ABORTABLE => {
