@@ -36,10 +36,14 @@ pub enum Request {
     /// Describes a topic. The end offsets include every record that was acknowledged before the call.
     DescribeTopic(TopicName),
     Read(ReadLogRequest),
-    /// Pauses the commits of all transactions for a few seconds at most, and returns [`Response::Paused`]. Returns
-    /// [`Response::Done`] instead if the cluster has never had a transaction, or has nodes that cannot pause.
+    /// Pauses the commits of all transactions for a few seconds at most, so that a backup contains each transaction
+    /// completely or not at all.
+    ///
+    /// Returns [`Response::Paused`]. Returns [`Response::Done`] instead if the cluster has never had a transaction, or
+    /// has nodes that cannot pause.
     PauseCommits,
-    /// Records which transactions are committed, and ends the pause. Returns [`Response::Cut`].
+    /// Reads the end offset and the open transactions of each log, and then ends the pause of commits. Returns
+    /// [`Response::Cut`].
     Cut(CommitPause),
     /// Like `DescribeTopic`, but the end offsets include the records of open transactions.
     DescribePastOpen(TopicName),
@@ -53,14 +57,14 @@ pub enum Request {
         is_past_open: bool,
         skips_unavailable: bool,
     },
-    /// Begins the restore of a topic by creating it, with all its links, as a hidden topic. If a restore from the same
-    /// `backup` has already begun, resumes it.
+    /// Begins the restore of a topic: creates the topic and its predecessors, hidden from clients. If a restore from
+    /// the same `backup` has already begun, resumes it.
     BeginTopic {
         topic: Box<SavedTopic>,
         backup: String,
     },
     Append(AppendLogRequest),
-    /// Adds commits to a group, or replaces the state of a queue.
+    /// Adds committed offsets to a group, or replaces the state of a queue.
     PutGroup(Box<SavedGroup>),
     /// Stores MQTT sessions. Each session comes with the list of its topics that are being restored. Returns
     /// [`Response::SessionsStored`].
@@ -110,7 +114,10 @@ pub enum Response {
     /// The pause of commits, or `None` if the pause could not begin because a coordinator or an earlier commit was too
     /// slow.
     Paused(Option<CommitPause>),
-    /// The committed transactions of each log, or `None` if the pause had already ended or a coordinator has changed.
+    /// The state of each log during the pause of commits.
+    ///
+    /// `None` if the pause had already ended, or a transaction coordinator has moved, because transactions may then
+    /// have committed while the logs were read.
     Cut(Option<Vec<LogCut>>),
     /// A page of batches, including those of open transactions. If the log has ever had a transaction,
     /// `superseding_end` bounds compaction: a record has been removed only if a newer record before that offset
@@ -119,8 +126,10 @@ pub enum Response {
         page: BatchPage,
         superseding_end: Option<Offset>,
     },
-    /// The restore has begun. `links` has the new id of each link. For a topic in gossip mode, the id of its successor
-    /// follows.
+    /// The restore has begun.
+    ///
+    /// `links` has the new id of each of the [saved links](crate::contents::SavedTopic::links). For a topic in gossip
+    /// mode, one more id follows: that of the successor that will accept new records.
     Begun {
         links: Vec<TopicId>,
         replication: ReplicationSettings,
@@ -151,8 +160,10 @@ pub struct TopicState {
     pub at: Timestamp,
     /// The nodes that may hold further messages of a gossip topic.
     pub unreachable: Vec<NodeId>,
-    /// The partitions whose leader did not respond. Each is described by the committed offset range of another replica,
-    /// whose node is then the partition's holder. If there is no such replica, the partition has no range.
+    /// The partitions whose leader did not respond.
+    ///
+    /// For each, `topic` has the committed offset range of another replica, and lists that replica's node in `holders`.
+    /// If there is no such replica, the partition has no range.
     pub unavailable: Vec<PartitionId>,
     /// The last time at which records may have been deleted other than by retention.
     pub deleted_at: Option<Timestamp>,
@@ -162,17 +173,19 @@ pub struct TopicState {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct CommitPause {
     pub id: u64,
-    /// The sum of the coordinators' leader epochs.
+    /// The sum of the transaction coordinators' leader epochs. If it changes, a coordinator has moved to a node that
+    /// knows nothing of the pause.
     pub epochs: u64,
 }
 
-/// The transactions that were committed in a log during a pause.
+/// The offset range and the open transactions of one log while commits were paused. A backup leaves out the
+/// transactions that were open then, or began later.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct LogCut {
     pub log: PartitionId,
     pub start: Offset,
     pub end: Offset,
-    /// The producer and the first offset of each transaction that had no marker before `end`.
+    /// The producer and the first offset of each transaction that had no commit or abort marker before `end`.
     pub open: Vec<(ProducerId, Offset)>,
 }
 
@@ -183,17 +196,19 @@ pub struct ReadLogRequest {
     pub from: Offset,
     /// The nodes to read from, if the log is not read from a leader. See [holders](crate::contents::SavedLog::holders).
     pub holders: Vec<NodeId>,
-    /// The end offsets up to which the backup reads the link's origin logs. If two of these logs contain the same batch
-    /// before their ends, only the primary copy is returned, which is the one that consumer groups read.
+    /// For a gossip topic, the end offsets up to which the backup reads each origin log.
+    ///
+    /// A retried batch can be in several origin logs. If two copies lie before these ends, only the primary copy is
+    /// returned, which is the one that consumer groups read.
     pub ends: Vec<Offset>,
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BatchPage {
-    /// The bounds of the log.
+    /// The log's start offset.
     pub start: Offset,
     pub end: Offset,
-    /// Without control batches and signatures.
+    /// The batches, without control batches and signatures.
     pub batches: Vec<Batch>,
     pub next: Offset,
     /// True if the offsets before `next` were skipped, because no replica can read them.
@@ -209,7 +224,7 @@ pub struct AppendLogRequest {
     pub batches: Vec<Batch>,
     /// The end offset to which the log advances after the batches have been appended.
     pub until: Offset,
-    /// The offset before which the log is deleted.
+    /// The log's new start offset. Earlier records are deleted.
     pub start: Offset,
 }
 

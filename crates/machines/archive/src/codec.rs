@@ -55,7 +55,7 @@ pub fn encode(value: &impl Versioned) -> Vec<u8> {
     value.encode()
 }
 
-/// Decodes a value. Its batches share the buffer.
+/// Decodes a value. Any batches in it refer to `bytes` instead of copying them.
 pub fn decode<T: Versioned>(bytes: &Bytes) -> Result<T, DecodeError> {
     T::decode(bytes)
 }
@@ -242,7 +242,8 @@ impl SavedAccess {
     }
 }
 
-/// Encoded as users and rules, or if there is more as [`EXTENDED_ACCESS`], users, rules, issuers, quotas and confinements.
+/// Encoded as users and rules. With any issuers, quotas or confinements, it is instead encoded as [`EXTENDED_ACCESS`],
+/// followed by all five lists.
 impl Coded<ArchiveFormat> for SavedAccess {
     fn write(&self, to: &mut Writer) {
         let is_extended = self.is_extended();

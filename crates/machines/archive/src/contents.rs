@@ -20,18 +20,19 @@ pub struct SavedTopic {
     pub is_compacted: bool,
     pub is_signed: bool,
     pub properties: Vec<(String, String)>,
-    /// The predecessors, oldest first, and then the topic itself. Never empty.
+    /// The topic's history, oldest first and ending with the current topic. Never empty.
     pub links: Vec<SavedChainLink>,
 }
 
-/// One link of a topic's chain: the topic as it was between two changes of its mode or partition count.
+/// One period of a topic's history. A change of mode, a repartitioning or a restore creates a successor, which has its
+/// own id and logs. The topic and its predecessors are the links of a chain.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SavedChainLink {
     pub id: TopicId,
     pub mode: Mode,
     /// The link's creation time. If the link is a successor, its first offsets may be derived from this time.
     pub created: Timestamp,
-    /// The partition count at creation, if the link has gained partitions in place.
+    /// The partition count at creation, if partitions were later added without creating a successor.
     pub initial_partitions: Option<u32>,
     /// The partitions or origin logs, by index. Never empty.
     pub logs: Vec<SavedLog>,
@@ -41,8 +42,8 @@ pub struct SavedChainLink {
 pub struct SavedLog {
     pub start: Offset,
     pub end: Offset,
-    /// The nodes that store the log, in the order in which to ask them. It is set for an origin log. In leader mode it
-    /// is empty, unless the leader did not respond.
+    /// The nodes from which to read the log, in order of preference. An origin log of a gossip topic always has them.
+    /// In leader mode the list is empty, unless the leader did not respond.
     pub holders: Vec<NodeId>,
 }
 
@@ -90,12 +91,12 @@ pub struct SavedAccess {
     pub users: Vec<User>,
     pub rules: Vec<AclEntry>,
     pub issuers: Vec<Issuer>,
-    /// By user.
+    /// The quotas, each with the name of its user.
     pub quotas: Vec<(String, quota::Quotas)>,
     pub confinements: Vec<SavedConfinement>,
 }
 
-/// The patterns to which the edge node with this id is confined.
+/// The limits of one edge node: patterns for the only topics and users that it may access.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SavedConfinement {
     pub node: NodeId,

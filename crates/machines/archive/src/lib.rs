@@ -1,7 +1,9 @@
 //! The contents of a backup, and the calls by which `hark backup` and `hark restore` read and restore them.
 //!
-//! [`contents`] has the parts of a cluster. A [`Request`] carries them between the commands and a node, and a [`Manifest`]
-//! lists them in a backup's directory. All share one encoding, which `codec.rs` lists field by field.
+//! [`contents`] has the types for topics, groups, users and other cluster state.
+//!
+//! A [`Request`] or [`Response`] carries them between the command and a node, and a [`Manifest`] lists them in a
+//! backup's directory. All share one encoding, which `codec.rs` lists field by field.
 
 #![no_std]
 

@@ -1,4 +1,6 @@
-//! The table of contents of a backup's directory, and the progress of a run that has not finished.
+//! The table of contents of a backup's directory, and the progress of an unfinished backup.
+//!
+//! A *run* is one execution of `hark backup`. A later run into the same directory continues where the last one ended.
 
 use alloc::vec::Vec;
 
@@ -8,10 +10,10 @@ use crate::contents::{SavedAccess, SavedGroup, SavedTopic};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Manifest {
-    /// Random, and new in each run.
+    /// A random id, which each backup run draws anew.
     pub id: [u8; 16],
     pub cluster: ClusterId,
-    /// The cluster's time when the run began.
+    /// The cluster's time when the backup run began.
     pub begun: Timestamp,
     /// True if the cluster encrypts its records.
     pub is_cluster_encrypted: bool,
@@ -30,9 +32,9 @@ pub struct CopiedTopic {
     pub copied: Timestamp,
     /// True if the cluster no longer has the topic.
     pub is_deleted: bool,
-    /// One for each of [`SavedTopic::logs`].
+    /// The copied records of each log, in the order of [`SavedTopic::logs`].
     pub logs: Vec<CopiedLog>,
-    /// The commits in this topic, and the queues that read it.
+    /// The groups' committed offsets in this topic, and the queues that read it.
     pub groups: Vec<SavedGroup>,
     /// Each file holds a list of [delayed messages](crate::contents::DelayedMessage).
     pub delayed: Vec<DataFile>,
@@ -46,7 +48,8 @@ pub struct CopiedLog {
     /// The offset at which the next backup run continues copying. The chunks beyond this offset lack the records of a
     /// transaction that was still open, so the next run replaces them.
     pub next: Offset,
-    /// The base offset and the CRC-32C of the last batch before `next`, which show whether the cluster still has the same history.
+    /// The base offset and the CRC-32C of the last batch before `next`. The next backup run compares them with the
+    /// cluster's batch, to detect that the log has diverged from the backup.
     pub last: Option<(Offset, u32)>,
     pub chunks: Vec<ChunkFile>,
 }
@@ -63,7 +66,7 @@ pub struct ChunkFile {
 /// A file in `data/`. It never changes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct DataFile {
-    /// Random.
+    /// The file's name, which is random.
     pub name: [u8; 12],
     pub bytes: u64,
     /// The CRC-32C at the end of the file.
@@ -72,7 +75,7 @@ pub struct DataFile {
     pub key: Option<u32>,
 }
 
-/// The logs that unfinished runs have copied.
+/// The logs that interrupted backup runs have already copied, so that the next run can continue from there.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BackupProgress {
     pub cluster: ClusterId,
@@ -80,7 +83,8 @@ pub struct BackupProgress {
 }
 
 impl CopiedTopic {
-    /// Counts the records. A log may start within its first file; if that file has gaps, the count is an upper bound.
+    /// Counts the records from each log's start offset on. The count is an upper bound if that offset lies within a
+    /// file whose offsets have gaps.
     pub fn records(&self) -> u64 {
         let logs = self.logs.iter().zip(self.topic.logs());
         logs.flat_map(|(copied, (_, log))| {

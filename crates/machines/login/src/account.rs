@@ -10,8 +10,8 @@
 //!
 //! In a credential, an iteration count of 0 means a single digest of the password and the salt.
 //!
-//! The account's creation time is stored as an expired token without a name, because release 0.3.0 accepts no additional
-//! field.
+//! The account's creation time is stored as the first entry of the token list, disguised as an expired token without a
+//! name. A separate field would make release 0.3.0 reject the account.
 
 use catalog::VERSION_OF_IMPORTS;
 use model::Timestamp;
@@ -31,9 +31,9 @@ const VERSION_OF_IMPORTED_KEYS: u8 = 2;
 pub struct Account {
     /// True for an administrator, who may perform every operation regardless of the rules.
     pub is_admin: bool,
-    /// None for a user that logs in with tokens or certificates only.
+    /// The password keys, or `None` for a user that logs in only with tokens or certificates.
     pub password: Option<PasswordKeys>,
-    /// Oldest first.
+    /// The user's API tokens, oldest first.
     pub tokens: Vec<TokenEntry>,
     /// The creation time, which distinguishes the account from earlier accounts of the same name. `None` if release
     /// 0.3.0 created the account, or if its token list was ever full, because the time is stored as an entry of that
@@ -64,7 +64,8 @@ coded! { CredentialFormat:
     struct TokenEntry { name, hash, created, expires }
 }
 
-/// Returns the version that all nodes must support to read a user's name and keys, or 0 if release 0.3.0 can read them.
+/// Returns the cluster version that all nodes must support before this user is stored, or 0 if release 0.3.0 can read
+/// the user's name and keys.
 pub fn version_for_user(name: &str, account: &Account) -> u8 {
     let mut credentials = account.password.iter().flat_map(PasswordKeys::credentials);
     if name.contains(':') || credentials.any(|it| it.iterations == SINGLE_DIGEST) {
@@ -116,8 +117,10 @@ impl Account {
         })
     }
 
-    /// Returns whether the account has imported keys, and is therefore encoded as version 2. Releases without the Kafka
-    /// door read that version as an empty account.
+    /// Returns whether the account has imported keys (see [`PasswordKeys::is_imported()`]), and is therefore encoded as
+    /// version 2.
+    ///
+    /// Releases that predate the Kafka door read version 2 as an empty account.
     pub fn has_imported_keys(&self) -> bool {
         self.password.as_ref().is_some_and(|keys| keys.is_imported)
     }
@@ -143,7 +146,7 @@ impl TokenEntry {
     }
 }
 
-/// The keys of version 1.
+/// Encodes the keys as in version 1 of the format, in which both mechanisms share one salt and iteration count.
 impl Coded<CredentialFormat> for PasswordKeys {
     fn write(&self, to: &mut Writer<CredentialFormat>) {
         if let Some(first) = self.credentials.first() {

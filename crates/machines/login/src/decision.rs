@@ -17,9 +17,10 @@ use self::sources::{MqttSource, source_groups};
 use crate::Operation::{DropWrites, FilterReads, Read, Write};
 use crate::{Effect, Operation, Resource, Rules, Subject};
 
-/// The first level of the MQTT names that tools assume to come from the broker itself.
+/// The first level of MQTT system names. Monitoring tools trust that such messages come from the broker itself.
 const SYSTEM_LEVEL: &str = "$SYS";
-/// The MQTT filter claimed by the topic in which the nodes publish MQTT client events.
+/// The MQTT names under which the nodes publish events about MQTT clients. The topic that stores the events claims this
+/// filter.
 pub const MQTT_EVENTS_FILTER: &str = "$SYS/events/#";
 
 /// The rules of one user who is not an administrator.
@@ -35,8 +36,8 @@ pub struct UserRights {
 /// The object of an operation.
 #[derive(Debug, Clone, Copy)]
 pub enum Target<'a> {
-    /// A resource as a whole. A read of a topic covers all its records. For a write, the individual records are checked
-    /// separately.
+    /// A whole resource. Reading a topic is checked against all MQTT names among its keys. Writing to it is not, so the
+    /// caller must also check the keys that it writes, with [`Self::Records`].
     Resource(&'a Catalog, Resource<'a>),
     /// The records of a topic that have these keys, accessed through any door other than MQTT.
     Records(&'a Catalog, &'a TopicName, Names<'a>),
@@ -48,9 +49,10 @@ pub enum Target<'a> {
 #[derive(Debug, Clone, Copy)]
 pub enum Names<'a> {
     One(&'a str),
-    /// The names that match a filter, excluding any denied names.
+    /// The names that match a filter, when the caller will skip any denied ones. A `deny` rule refuses the request only
+    /// if it covers the whole filter.
     Some(&'a Filter),
-    /// All names that match a filter.
+    /// All names that match a filter. A `deny` rule refuses the request if it overlaps the filter.
     Each(&'a Filter),
     All,
 }
@@ -131,9 +133,10 @@ impl UserRights {
         self.check_denials(operation, target)
     }
 
-    /// Returns true if a rule tolerates a missing right on these MQTT names. Messages that the client may not read or
-    /// write are then skipped silently, and the request is not refused. In such a rule, `#` also matches names that
-    /// begin with `$`.
+    /// Returns true if a `filter-reads` or `drop-writes` rule covers these MQTT names.
+    ///
+    /// Messages that the client may not read or write are then skipped silently, and the request is not refused. In
+    /// such a rule, `#` also matches names that begin with `$`.
     pub fn tolerates(&self, operation: Operation, names: Names<'_>) -> bool {
         let mut filters = self.filters(operation).tolerated.iter();
         filters.any(|it| it.as_str() == ALL_LEVELS || names.are_within(it))
@@ -144,7 +147,10 @@ impl UserRights {
         !self.filters(operation).allowed.is_empty()
     }
 
-    /// Checks only the denials. This is the part of [`Self::decide`] that does not depend on any `allow` rule.
+    /// Performs the second half of [`Self::decide`]: checks the `deny` rules, without requiring a rule that allows the
+    /// operation on the target.
+    ///
+    /// A write still needs an `allow` rule for MQTT names below `$SYS`, and for names that another topic claims.
     pub fn check_denials(&self, operation: Operation, target: Target<'_>) -> Result<(), Denial> {
         let permits = |resource| !self.rules.deny(self.subject(), operation, resource);
         let (catalog, topic, names) = match target {
@@ -206,8 +212,8 @@ impl UserRights {
 
         let names = match (names, source.claim) {
             (None, _) => return Ok(()),
-            // A record whose name is outside its topic's claim is never delivered to a subscriber, so it needs no
-            // check.
+            // A topic delivers to MQTT subscribers only the records whose names match the filter that it claims. So the
+            // MQTT rules do not apply to any other record.
             (Some(Names::One(name)), Some(claim)) if !claim.matches(name) => return Ok(()),
             (Some(Names::All), Some(claim)) => Names::Each(claim),
             (Some(names), _) => names,
@@ -221,9 +227,11 @@ impl UserRights {
         }
     }
 
-    /// Checks a write to the default topic against the `deny` rules of the topics that claim these names. This is
-    /// needed because subscribers also receive messages with a claimed name from the default topic, where they may
-    /// predate the claim.
+    /// Checks a write to the default MQTT topic. If another topic claims some of the names, the user must be allowed to
+    /// write them there too.
+    ///
+    /// Subscribers of a claimed name also read it from the default topic, which holds the messages from before the
+    /// claim. Without this check, writing to the default topic would bypass the rules of the claiming topic.
     fn check_default_write(&self, catalog: &Catalog, names: Names<'_>) -> Result<(), Denial> {
         for (owner, claim) in catalog.mqtt_claims_touching(|it| names.are_touched_by(it)) {
             let claimed = match names {

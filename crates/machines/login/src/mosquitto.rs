@@ -32,14 +32,15 @@ pub struct UserEntry<'a> {
 pub struct Settings {
     /// Mosquitto's `allow_anonymous`.
     pub allows_anonymous: bool,
-    /// Leaves out the rules for `filter-reads` and `drop-writes`.
+    /// True to omit the `filter-reads` and `drop-writes` rules. Those make Hark skip a forbidden message silently, as
+    /// Mosquitto does, instead of refusing the request.
     pub is_strict: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Line {
     pub file: File,
-    /// Counted from 1.
+    /// The line number, counted from 1.
     pub number: usize,
 }
 

@@ -8,11 +8,12 @@ use crate::{Effect, Subject, ValidationError};
 
 pub(crate) const USER: &str = "{user}";
 pub(crate) const CLIENT: &str = "{client}";
-/// The longest client id that replaces a placeholder. A connection holds a copy of its client id for each rule with the
-/// placeholder.
+/// The longest client id that is substituted for `{client}`. It limits memory, because a connection holds a copy of its
+/// client id for each rule with that placeholder.
 const CLIENT_BYTES_MAX: usize = 256;
 
-/// Refuses an invalid filter, and placeholders that would silently match only themselves.
+/// Refuses an invalid filter. Also refuses unsupported placeholders, such as `%u` or `{name}`, which would silently be
+/// taken as literal text.
 pub(crate) fn check_pattern(pattern: &str) -> Result<(), ValidationError> {
     let filter = catalog::parse_mqtt_filter(pattern);
     let filter = filter.map_err(|why| ValidationError(why.to_string()))?;
@@ -37,8 +38,10 @@ pub(crate) fn has_placeholder(text: &str) -> bool {
     text.contains(USER) || text.contains(CLIENT)
 }
 
-/// Returns a pattern's filter for one client, with the placeholders replaced. If a placeholder has no value that is
-/// valid as one literal level, an `allow` rule matches nothing, and a `deny` rule matches any level in that position.
+/// Returns a pattern's filter for one client, with the placeholders replaced.
+///
+/// A value is unusable if it is absent, or contains `/`, `+` or `#`. An `allow` rule then matches nothing (`None`), and
+/// a `deny` rule gets the wildcard `+` for that level.
 pub(crate) fn filter_for(pattern: &Filter, subject: Subject<'_>, effect: Effect) -> Option<Filter> {
     if !has_placeholder(pattern.as_str()) {
         return Some(pattern.clone());

@@ -25,7 +25,8 @@ pub enum LoginProof {
         user: String,
         password: Secret,
     },
-    /// `NAME:PASSWORD` with several colons. The end of the name can be determined only from the list of users.
+    /// HTTP Basic's `NAME:PASSWORD` with several colons. Both parts may contain colons, so only [`Self::resolved`] can
+    /// split it, with the list of users.
     Joined(Secret),
     Scram(Box<ScramProof>),
     Token(Token),
@@ -129,7 +130,8 @@ pub fn is_jwt(text: &str) -> bool {
     str::from_utf8(&header).is_ok_and(|it| it.contains("\"alg\""))
 }
 
-/// Decodes Windows-1252. It differs from Latin-1 only where that has control characters, which no name or password contains.
+/// Decodes a byte as Windows-1252. That also decodes Latin-1, because the two differ only where Latin-1 has control
+/// characters, which no name or password contains.
 fn from_windows_1252(byte: u8) -> char {
     const FROM_0X80: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
     let index = byte.checked_sub(0x80);

@@ -41,7 +41,7 @@ pub enum RejectionKind {
     First,
     /// A repeated failure that is due to be logged again.
     Reminder,
-    /// A repeat that was logged recently.
+    /// A repeated failure that was logged recently.
     Repeat,
 }
 

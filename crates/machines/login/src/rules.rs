@@ -1,4 +1,5 @@
-//! Evaluates ACL rules. A check costs a few hash lookups for the user and for each role, regardless of the number of rules.
+//! Evaluates ACL rules. They are indexed by principal and by name, so a check does not scan them: it costs one hash
+//! lookup for the exact name, and one for each distinct length of a prefix.
 
 mod personal;
 mod search;
@@ -36,7 +37,8 @@ pub struct Rules(HashMap<String, Rights>);
 struct Rights {
     has_allowance: bool,
     has_denial: bool,
-    /// `None` for a principal that has only rules for MQTT names. A device fleet has very many such principals.
+    /// The rules for everything but MQTT names, or `None` if there are none. Boxed to save memory, because a fleet of
+    /// devices has very many principals with only MQTT rules.
     resources: Option<Box<ResourceRights>>,
     mqtt: Vec<(Filter, Operation, Effect)>,
 }
@@ -236,7 +238,8 @@ impl NameIndex {
 impl Verdict {
     pub(crate) fn of(rule: &AclEntry) -> Self {
         let covered = covered_by(rule.operation);
-        // An `allow` implies `describe`. On the cluster, only `alter` and the two config operations imply it.
+        // Allowing any operation on a resource also allows `describe`. On the cluster, only `alter`, `alter-configs`
+        // and `describe-configs` have that effect.
         let shows = rule.resource != Pattern::Cluster
             || matches!(rule.operation, Alter | AlterConfigs | DescribeConfigs);
         let implied = if shows { bit(Describe) } else { 0 };

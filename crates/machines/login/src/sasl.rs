@@ -176,7 +176,8 @@ impl ScramExchange {
         })
     }
 
-    /// Returns the server's final message. It allows offline guessing, so send it only after a successful login.
+    /// Returns the server's final message. Send it only after a successful login, because its signature would let the
+    /// client guess the password offline.
     pub fn confirmation(&self, proof: &ScramProof) -> String {
         let key = &self.credential.server_key;
         let signature = proof.mechanism.sign(key, proof.transcript.as_bytes());

@@ -15,7 +15,8 @@ use crate::{Hash, ValidationError, sha256};
 const ITERATIONS: u32 = 8192;
 /// The iteration counts that Kafka's clients and brokers accept.
 const ITERATIONS_ALLOWED: RangeInclusive<u32> = 4096..=16384;
-/// The iteration count of a credential whose salted password is one digest of the password and the salt, as in Mosquitto 1.
+/// The iteration count that marks a hash of Mosquitto 1, which is a single digest of the password and the salt instead
+/// of PBKDF2.
 pub(crate) const SINGLE_DIGEST: u32 = 0;
 /// The maximum iteration count that is considered cheap: it takes about as long as starting a thread. Mosquitto 2.0
 /// uses 101.
@@ -45,10 +46,12 @@ pub struct ScramCredential {
 /// The keys that verify a user's password for HTTP Basic, SASL PLAIN and SCRAM.
 #[derive(Clone, PartialEq, Eq)]
 pub struct PasswordKeys {
-    /// At least one, sorted by mechanism.
+    /// The credentials, sorted by mechanism. Never empty.
     pub(crate) credentials: Vec<ScramCredential>,
-    /// True if clients derived the credentials, in which case each credential may have a different password. If false,
-    /// there is one credential per mechanism, and they share a password, salt and iteration count.
+    /// False if the credentials are as [`Self::new`] created them: one per mechanism, all with the same password, salt
+    /// and iteration count.
+    ///
+    /// Otherwise a mechanism may be missing, or have a password of its own.
     pub(crate) is_imported: bool,
 }
 
@@ -194,8 +197,10 @@ impl PasswordKeys {
         }
     }
 
-    /// Adds a credential that a client derived. Also removes, for all mechanisms, the weak credentials and those that
-    /// [`new`](Self::new) derived from a password. Otherwise the old password would still work.
+    /// Adds a credential that was derived elsewhere, and replaces any for the same mechanism.
+    ///
+    /// Also removes all weak credentials, and all that [`new`](Self::new) derived from a password. Otherwise the old
+    /// password would still work through the other mechanism.
     pub fn with_imported(keys: Option<Self>, credential: ScramCredential) -> Self {
         let imported = keys.filter(|keys| keys.is_imported);
         let mut credentials = imported.map_or_else(Vec::new, |keys| keys.credentials);
@@ -219,13 +224,14 @@ impl PasswordKeys {
         &self.credentials
     }
 
-    /// Returns true unless the node derived the keys from a password.
+    /// Returns true if a credential was imported from a Kafka client or from Mosquitto, or if one was removed. Returns
+    /// false for keys that are unchanged since [`Self::new`].
     pub const fn is_imported(&self) -> bool {
         self.is_imported
     }
 
-    /// Returns the credential for a SCRAM login. Skips a weak credential, because its challenge would reveal that the user
-    /// exists.
+    /// Returns the credential for a SCRAM login. Skips a weak credential, because the server's challenge contains the
+    /// iteration count, and an unusual count would reveal that the user exists.
     pub fn credential(&self, mechanism: ScramMechanism) -> Option<&ScramCredential> {
         let mut credentials = self.credentials.iter();
         credentials.find(|it| it.mechanism == mechanism && !it.is_weak())

@@ -16,12 +16,12 @@ use crate::{ANONYMOUS, EVERYBODY, ValidationError, check_no_credential, check_us
 
 const ISSUER_NAME_BYTES_MAX: usize = 32;
 
-/// A client as rules see it.
+/// The identity against which rules are matched: a user, its roles, and an MQTT client id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Subject<'a> {
     /// The user, or `None` for a client that has not logged in.
     user: Option<&'a str>,
-    /// Further principals, one on each line.
+    /// The additional principals of a JWT, one per line: `ISSUER:*`, and `role:ISSUER:ROLE` for each role.
     memberships: &'a str,
     /// The client id of an MQTT connection.
     client: Option<&'a str>,
@@ -60,7 +60,8 @@ impl<'a> Subject<'a> {
         self.client
     }
 
-    /// Returns the text for a token's user and roles. Omits the roles that no rule could name.
+    /// Returns the subject of a JWT, in the form that [`parse`](Self::parse) reads. Omits roles whose names are not
+    /// valid in a rule.
     pub fn text_of_token(
         issuer: &str,
         user: &str,
@@ -81,12 +82,12 @@ impl<'a> Subject<'a> {
         self.user
     }
 
-    /// Returns the roles, as rules name them.
+    /// Returns the roles in the form that rules use: `role:ISSUER:ROLE`.
     pub fn roles(self) -> impl Iterator<Item = &'a str> {
         self.memberships().filter(|it| it.starts_with(ROLE_PREFIX))
     }
 
-    /// Returns the principals of the rules that apply.
+    /// Returns all principals whose rules apply: the user, `*` and those from a JWT, or only `anonymous`.
     pub fn principals(self) -> impl Iterator<Item = &'a str> {
         let own = [
             self.user.or(Some(ANONYMOUS)),

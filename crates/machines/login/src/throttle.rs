@@ -12,8 +12,10 @@ use model::limits::LOGINS_REMEMBERED_MAX;
 
 use crate::{Hash, sha256};
 
-/// Failures allowed without a delay, per user name and address. After a restart, each outdated password still in use
-/// fails once, which must not delay the right password.
+/// The failures allowed without a delay, per user name and address.
+///
+/// A restart empties [`RejectedLogins`](crate::RejectedLogins), so each outdated password that is still in use counts
+/// as one new failure. Those failures must not delay clients that have the right password.
 const FREE_FOR_NAME: u32 = 10;
 /// Failures allowed without a delay across all user names at one address, which many clients may share.
 const FREE_FOR_ADDRESS: u32 = 100;

@@ -125,7 +125,8 @@ fn one_step(
 ) -> Result<u64, Violation> {
     inject(driver, faults, rng);
     if matches!(step, Step::Reopen) {
-        // Clear I/O faults, which would make reopening fail. A full disk must not, so fill it.
+        // Reopening may fail after an I/O error, so clear those faults. It must succeed on a full disk, so sometimes
+        // fill the disk first.
         driver.disk.heal();
         fill_before_a_start(&driver.disk, faults);
         if faults.rewrites != OverwritePolicy::InPlace {
@@ -208,8 +209,10 @@ fn power_cut(driver: &mut Driver, faults: &Faults, rng: &mut Rng) -> Result<(), 
     driver.crash_to(found)
 }
 
-/// Lifts the capacity limit or, if space faults are enabled, sets it just above current usage. The choice depends on
-/// usage rather than the RNG, so that other random choices are unaffected.
+/// Prepares the disk for a restart of the store: either lifts the capacity limit, or sets it just above current usage.
+///
+/// The limit is set only if space faults are enabled. The choice depends on usage rather than the RNG, so that other
+/// random choices are unaffected.
 fn fill_before_a_start(disk: &SimDisk, faults: &Faults) {
     let used = disk.used();
     let tight = faults.space && !used.is_multiple_of(3);

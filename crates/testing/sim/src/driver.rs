@@ -1,4 +1,6 @@
 //! Runs workload steps against the production log and records requests and responses in the history.
+//!
+//! Steps address a partition by its *slot*, one of a few positions that hold one partition at a time.
 
 mod life;
 

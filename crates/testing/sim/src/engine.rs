@@ -9,7 +9,7 @@ use simdisk::{Crash, SimDisk};
 
 pub(crate) use seglog::log::Log;
 
-/// Also an upper bound on the size of a commit group.
+/// The size of a journal file, and so also an upper bound on the size of a group commit.
 pub(crate) const JOURNAL_FILE_BYTES: u64 = 16 * 1024;
 
 pub(crate) const IN_PLACE_FROM_BYTES: usize = 512;

@@ -40,7 +40,7 @@ fn run_all(histories: &[(History, u64)]) -> Result<(), String> {
             if let Err(violation) = history.run(*seed) {
                 failures.fetch_add(1, Ordering::Relaxed);
                 let report = report(history, *seed, violation);
-                // Many histories shrink to the same one.
+                // Print each report only once, because many failing histories shrink to the same one.
                 if reports.lock().insert(report.clone()) {
                     println!("{report}");
                 }
@@ -65,7 +65,7 @@ fn run_all(histories: &[(History, u64)]) -> Result<(), String> {
     Ok(())
 }
 
-/// Describes the shortest part of a history that breaks the same invariant.
+/// Removes steps from a failing history while it still breaks the same invariant, and describes the result.
 fn report(history: &History, seed: u64, violation: Violation) -> String {
     let fails = |it: &History| {
         it.run(seed)

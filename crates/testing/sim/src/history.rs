@@ -18,7 +18,8 @@ pub(crate) struct History {
     /// Acks in arrival order, each with the disk's operation count at that time.
     pub(crate) acks: Vec<Ack>,
     next_entry: u64,
-    /// Entries with lower ids that were still queued at the last rejection must be rejected too.
+    /// The value of `next_entry` when an append was last rejected. All appends with lower ids that were still queued
+    /// then must be rejected too.
     refused_below: u64,
     pub(crate) stopped: bool,
     violation: Option<Violation>,
@@ -315,7 +316,8 @@ impl PartitionHistory {
             .any(|entry| entry.outcome == Outcome::Waiting)
     }
 
-    /// Returns the offsets below which batches are older than the retention time, and than a quarter of it.
+    /// Returns the cutoffs for time retention: the offset below which batches are older than the retention time, and
+    /// the offset below which they are older than a quarter of it.
     pub(crate) fn aged(&self, now: Timestamp) -> RetentionCutoff {
         let Some(retention) = self.settings.retention else {
             return RetentionCutoff::default();

@@ -1,7 +1,9 @@
 //! Deterministic fault simulation of the log and of the cluster.
 //!
-//! The storage tests run the unmodified `seglog::log::Log` on a simulated disk. Its three background steps, which have
-//! a thread each in production, are called in an order determined by the seed.
+//! The storage tests run the unmodified `seglog::log::Log` on a simulated disk.
+//!
+//! Its background steps, such as commit, flush and checkpoint, have a thread each in production. Here they are called
+//! in an order determined by the seed.
 //!
 //! [`crash`] cuts the power at every disk operation, [`flip`] flips bits and [`chaos`] combines faults; `check` lists
 //! their invariants. [`offsets`] checks that offsets are dense and unique, and [`cluster`] simulates several nodes.

@@ -1,5 +1,8 @@
-//! Checks the offsets of one partition through restarts, restored disks, changes of mode and absent nodes. The catalog and
-//! [`Continuity`] run as shipped.
+//! Checks the offsets of one partition through restarts, restored disks, changes of mode and absent nodes. The catalog
+//! and [`Continuity`] run as shipped.
+//!
+//! Each change of mode creates a successor topic, called a *link*, that continues the offsets. If the end of a log
+//! cannot be proven, the offsets *jump* to a higher value that is derived from the time.
 //!
 //! | id | invariant |
 //! |---|---|
@@ -30,7 +33,8 @@ use crate::check::ensure;
 const STEPS: u32 = 40;
 const LINKS_MAX: usize = 5;
 const PARTITION: PartitionIndex = PartitionIndex(0);
-/// The time between two steps. Jumps have a resolution of one second.
+/// The time between two steps. It exceeds one second, which is the resolution of the times from which offset jumps are
+/// derived.
 const STEP: Duration = Duration::from_secs(2);
 
 /// The data directory of the node that writes the partition.
@@ -41,13 +45,13 @@ struct Disk {
     logs: [(Offset, Option<LeaderEpoch>); LINKS_MAX],
 }
 
-/// One period of the topic between two changes.
+/// The topic between two changes of its mode.
 struct Link {
     id: TopicId,
     mode: Mode,
     created: Timestamp,
     start: Option<Offset>,
-    /// The ends on two other nodes. In leader mode, both have every record.
+    /// The end offsets of the replicas on two other nodes. In leader mode, both have every record.
     replicas: [Offset; 2],
     is_open_in_this_boot: bool,
     is_closed_by_its_node: bool,
@@ -61,7 +65,7 @@ struct World {
     links: Vec<Link>,
     disk: Disk,
     backup: Disk,
-    /// The offsets of all records that anyone may have seen, with their link.
+    /// The offsets of all records that a client may have seen, each with the index of its link.
     used: Vec<(usize, Range<Offset>)>,
     /// The end of every append, even if it was lost later.
     ends: Vec<Offset>,
@@ -71,7 +75,7 @@ struct World {
 /// Runs one random schedule and returns the number of appends.
 pub fn run(seed: u64) -> Result<u32, Violation> {
     let mut world = World::new(seed);
-    // Each seed has its own faults, so that many have none and must be dense throughout.
+    // Each seed enables its own kinds of faults. A quarter enable none, and their offsets must have no gaps at all.
     let has_disk_faults = seed % 2 == 1;
     let has_absences = seed % 4 >= 2;
     let mut appends = 0;
@@ -80,7 +84,7 @@ pub fn run(seed: u64) -> Result<u32, Violation> {
         let link = world.random.below(world.links.len() as u64) as usize;
         match world.random.below(16) {
             0..=3 => appends += u32::from(world.append(world.links.len() - 1)?),
-            // The node has not learned of the later changes.
+            // Append to any link, like a node that has not learned of the later changes of mode.
             4 => appends += u32::from(world.append(link)?),
             5 | 6 => world.replicate(link),
             7 => world.switch(),
@@ -177,7 +181,8 @@ impl World {
         }
     }
 
-    /// Boots from an empty disk, from a copy, or from an unmarked snapshot of the running machine.
+    /// Restarts the node on an empty disk, on a copy that it recognises as one, or on a snapshot of the running
+    /// machine, which looks like a power cut.
     fn restore(&mut self) {
         let kind = self.random.below(3);
         self.disk = if kind == 0 {
@@ -188,7 +193,7 @@ impl World {
         if kind < 2 {
             return self.boot(DirectoryState::Outdated);
         }
-        // Nothing can tell of the records that no other node has.
+        // Records that are neither in the snapshot nor on another node leave no trace, so their offsets may be reused.
         for (link, offsets) in &mut self.used {
             let replicated = self.links[*link].replicas.into_iter().max();
             offsets.end = offsets.end.min(
@@ -200,7 +205,8 @@ impl World {
         self.boot(DirectoryState::Unconfirmed);
     }
 
-    /// Asks the reachable replicas for their ends. Returns the furthest end, and whether no later offset was used.
+    /// Asks the reachable replicas of link `at` for their end offsets. Returns the highest one, and whether it is
+    /// proven that no later offset was used.
     fn recover(&mut self, at: usize) -> (Offset, bool) {
         let link = &self.links[at];
         let (end, last_epoch) = self.disk.logs[at];
@@ -244,7 +250,8 @@ impl World {
         let first = if is_proven {
             end.max(start)
         } else if at + 1 < self.links.len() {
-            // A jump after the change would give late messages, which the node republishes in the successor.
+            // Skip this case. Records after a jump in a superseded link would be republished in its successor, which
+            // this model does not simulate.
             return Ok(false);
         } else {
             OriginEpoch::after(end, self.now).first_offset()
@@ -277,7 +284,7 @@ impl World {
         *replica = self.disk.logs[at].0.max(*replica);
     }
 
-    /// The node learns that a link has a successor, and reports its final offset.
+    /// Lets the node learn that link `at` has a successor, and report the link's final offset to the catalog.
     fn close(&mut self, at: usize) {
         if at + 1 < self.links.len() {
             let (end, is_proven) = self.recover(at);

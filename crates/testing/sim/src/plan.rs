@@ -17,7 +17,7 @@ pub(crate) enum Step {
         records: u32,
         value_bytes: usize,
     },
-    /// Runs the next two steps.
+    /// Runs [`Self::WriteInPlace`], and then [`Self::WriteGroup`].
     Commit,
     WriteInPlace,
     WriteGroup,
@@ -25,7 +25,7 @@ pub(crate) enum Step {
     Checkpoint,
     /// Preallocates another piece of the next journal file.
     MakeJournal,
-    /// Writes the marker that confirms the last commit group when appends pause.
+    /// Writes the marker that confirms the last group commit, as the log does when appends pause.
     IdleMark,
     Create {
         slot: usize,

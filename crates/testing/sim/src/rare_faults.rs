@@ -10,7 +10,8 @@ use crate::trace::Trace;
 
 /// The disk decides at random what a failed sync loses, so each storage script is repeated.
 const ROUNDS: u64 = 32;
-/// The rounds differ in the number of earlier commits, and so in the position in the journal.
+/// The most commits that precede a script. The number varies between rounds, so that the script starts at different
+/// positions in the journal.
 const COMMITS_MAX: u64 = 4;
 /// Marks a failure of the script itself.
 const HARNESS: &str = "X1";
@@ -47,24 +48,30 @@ fn run_storage(seed: u64, round: u64, script: Script) -> Result<(), Violation> {
     driver.crash_to(driver.disk.crash(Crash::LoseAll, seed))
 }
 
-/// The restarted store reads a record from the page cache that the disk does not hold.
+/// Fails a journal sync and restarts the process. Recovery then finds a record in the page cache that the disk does not
+/// hold.
 fn restart_after_a_failed_journal_sync(driver: &mut Driver) -> Result<(), Violation> {
     commit_with_failed_sync(driver, "journal", 20)?;
-    // Without space, no checkpoint makes the record durable in its segment.
+    // Fill the disk, so that no checkpoint can make the record durable in its segment.
     driver.disk.set_capacity(Some(0));
     driver.restart()
 }
 
 fn fail_the_sync_of_a_write_in_place(driver: &mut Driver) -> Result<(), Violation> {
-    // Only a segment that a checkpoint has covered since the first large append is written in place.
+    // Large appends go straight to a segment only once a checkpoint has followed the first of them. So make one large
+    // append, and run the background steps.
     commit(driver, 1_000)?;
     driver.check_takes_appends()?;
     commit_with_failed_sync(driver, ".segment", 1_000)
 }
 
-/// If the last group ends with its journal file, the restarted store cannot resume after it.
+/// Restarts the store on a full disk, and drops a partition before any checkpoint.
+///
+/// In some rounds the last group commit ends exactly at the end of its journal file, so recovery cannot continue
+/// writing after it.
 fn drop_before_the_first_checkpoint(driver: &mut Driver) -> Result<(), Violation> {
-    // A file is filled to its end only while the next one is missing.
+    // Write more groups without preallocating, because a journal file is filled to its end only while the next file is
+    // missing.
     (0..LONG_SLOT).try_for_each(|slot| driver.step(Step::Create { slot }))?;
     driver.disk.set_capacity(Some(0));
     driver.restart()?;

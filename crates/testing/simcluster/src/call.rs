@@ -1,4 +1,4 @@
-//! One call between two brokers, on its way there and back.
+//! Simulates one RPC between two brokers: the request, its handling and the response.
 
 use std::future::pending;
 use std::sync::Arc;
@@ -15,7 +15,8 @@ use crate::life::ProcessHandle;
 use crate::links::Machine;
 use crate::state::node_id;
 
-/// A bulk call has its own connection, so other calls wait only for one of its packets.
+/// The size of the pieces in which a bulk call crosses a slow link. In production it has its own connection, so other
+/// calls wait behind one of its packets, not behind the whole message.
 const PACKET_BYTES: usize = 1500;
 
 type Responder = oneshot::Sender<Result<Bytes, CallError>>;
@@ -27,7 +28,7 @@ pub(crate) struct Call {
     pub(crate) to: Machine,
     pub(crate) caller: ProcessHandle,
     pub(crate) is_bulk: bool,
-    /// The time that the call has spent on a slow link, and that its deadline does not include yet.
+    /// The time that the call has spent crossing a slow link, and by which its deadline has yet to be extended.
     pub(crate) queued_us: Arc<AtomicU64>,
 }
 
@@ -118,7 +119,8 @@ impl Call {
         let _ = self.cross(self.from, self.to, 0).await;
     }
 
-    /// Carries a message over the link. On a cut link it never arrives, and only a scripted cluster reports that.
+    /// Waits while a message crosses the network. If the link is cut, this fails at once in a scripted cluster, and
+    /// never returns in a seeded one.
     async fn cross(&self, from: Machine, to: Machine, bytes: usize) -> Result<(), CallError> {
         let delay = self.cluster.lock().links.stream(from, to);
         let Some(delay) = delay else {

@@ -1,4 +1,5 @@
-//! The controller of a seeded cluster: its election, and the fencing of silent hubs.
+//! The controller of a seeded cluster: its election, and the fencing of unreachable hubs. A hub is any node that is not
+//! an edge node.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use crate::links::Machine;
 use crate::state::{ClusterState, machine_of};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
-/// The silence after which a hub is fenced.
+/// The time after which the controller fences a hub that it cannot reach.
 const FAILURE_TIMEOUT: Duration = Duration::from_secs(3);
 
 struct FailureDetector {

@@ -9,9 +9,11 @@ use crate::host::SimCluster;
 use crate::links::Machine;
 use crate::state::ClusterState;
 
-/// Shorter than any network fault, so that no message is lost on a connection that stays open.
+/// The interval at which connections are updated. It is shorter than any network fault, so every fault that loses a
+/// message also breaks the connection.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
-/// The time until both ends notice that a connection is broken. Shorter than in production, to fit a run.
+/// The time until both ends notice that a connection is broken. It is shorter than in production, so that it expires
+/// within a simulated fault.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The connections by edge node and hub.
@@ -20,9 +22,10 @@ pub(crate) type EdgeConnections = SortedMap<(Machine, Machine), EdgeConnection>;
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct EdgeConnection {
     pub(crate) is_open: bool,
-    /// The number of times that it was opened.
+    /// The number of times that the connection has been opened.
     pub(crate) count: u64,
-    /// Identifies the two processes. `None` once the connection is broken.
+    /// The `Node::starts` of the edge node and of the hub, which change if either restarts. `None` while the connection
+    /// is broken.
     ends: Option<[usize; 2]>,
     closes_at: Option<Instant>,
 }
@@ -68,7 +71,8 @@ impl ClusterState {
         connection.is_open = is_usable || seems_open;
     }
 
-    /// Returns `None` unless the machines differ, and one is an edge node. Two edge nodes never connect.
+    /// Returns the connection between an edge node and another machine. Returns `None` for two hubs, and for a machine
+    /// and itself. The connection between two edge nodes is always closed.
     pub(crate) fn edge_connection(&self, one: Machine, other: Machine) -> Option<EdgeConnection> {
         let key = match (self.is_edge(one), self.is_edge(other)) {
             _ if one == other => return None,

@@ -27,7 +27,7 @@ pub trait Host: fmt::Debug + Send + Sync + 'static {
     /// Receives an event for the trace.
     fn note(&self, _event: fmt::Arguments<'_>) {}
 
-    /// Sees each request before it is sent, even if it will not arrive.
+    /// Observes each request between brokers before it is sent, even if it will not arrive.
     fn on_call(&self, _request: &[u8]) {}
 
     /// Passes a request that has arrived to the broker, and returns the response.
@@ -64,7 +64,7 @@ impl SimCluster {
     }
 }
 
-/// Sleeps, unless the delay is zero. A timer would round that up to the next millisecond.
+/// Sleeps for `delay`. A zero delay returns at once, whereas a tokio timer would round it up to the next millisecond.
 pub(crate) async fn pass(delay: Duration) {
     if !delay.is_zero() {
         sleep(delay).await;

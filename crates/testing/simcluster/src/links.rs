@@ -144,7 +144,8 @@ impl Links {
         }
     }
 
-    /// Restores all cut links, then applies a random fault. Single-machine faults hit `one`.
+    /// Restores all cut links, then applies a random fault. If that fault affects a single machine, it is the machine
+    /// `one`.
     pub fn inject_network_fault(&mut self, one: Machine, rng: &mut Rng) -> NetworkFault {
         self.reconnect();
         let network_fault = match rng.below(9) {

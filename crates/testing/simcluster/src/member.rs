@@ -42,7 +42,8 @@ impl Member {
         }
     }
 
-    /// Sends a command to the controller. The request stays in flight even if the caller gives up.
+    /// Sends a command to the controller, or only reads the catalog if `command` is `None`. The request stays in flight
+    /// even if the caller gives up.
     async fn decide(&self, command: Option<Command>) -> Result<CommandOutcome, ProposeError> {
         if self.cluster.lock().nodes[self.machine].is_in_minority {
             return pending().await;
@@ -71,7 +72,8 @@ impl Member {
         let (catalog, outcome) = self.cluster.agree(self.machine, command.as_ref()).await?;
         self.life.wait_while_paused().await.then_some(())?;
 
-        // Nodes reserve producer ids on a timer, which must not refresh a stale node in the middle of a test.
+        // The response normally updates this node's catalog. But nodes reserve producer ids on a timer, and that must
+        // not update a node that a test keeps stale on purpose.
         let is_periodic = matches!(command, Some(Command::TakeProducerIds { .. }));
         let stays_stale = is_periodic && self.cluster.lock().nodes[self.machine].is_stale;
         if !stays_stale {
@@ -91,7 +93,8 @@ impl Member {
         }
     }
 
-    /// Returns the time that a probe takes to find that a hub's port is closed, if it does.
+    /// Returns the round-trip time of a probe that finds a hub's port closed. Returns `None` if the hub has a process
+    /// or is unreachable.
     fn time_to_find_closed(&self, hub: Machine) -> Option<Duration> {
         let mut cluster = self.cluster.lock();
         let node = cluster.nodes.get(hub)?;
@@ -139,7 +142,8 @@ impl Cluster for Member {
         }
 
         let is_fenced = self.catalog().node(node).is_some_and(|it| it.fenced);
-        // A node in the minority sees no new fences, so it judges by reachability.
+        // A node in the minority gets no catalog updates, and so never learns that others were fenced. It treats the
+        // nodes that it cannot reach as down.
         let is_in_minority = cluster.nodes[self.machine].is_in_minority;
         is_fenced || (is_in_minority && !cluster.reaches(self.machine, other))
     }

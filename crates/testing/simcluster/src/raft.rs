@@ -55,7 +55,10 @@ impl SimCluster {
         Some((catalog, outcome))
     }
 
-    /// Carries a request to the machine that decides it. Returns `None` unless that machine may decide now.
+    /// Carries a request to the controller, and returns the controller's machine.
+    ///
+    /// Returns `None` if the request is lost, or the controller has no majority. In a scripted cluster, the sender
+    /// itself commits its requests.
     async fn reach_decider(&self, from: Machine) -> Option<Machine> {
         let (controller, delay) = {
             let mut cluster = self.lock();
@@ -105,7 +108,7 @@ impl ClusterState {
         self.raft.controller = controller;
     }
 
-    /// Replaces the catalog with that of a new cluster.
+    /// Founds a new cluster: replaces the catalog with an empty one, which has no controller yet.
     pub fn found(&mut self, id: ClusterId) {
         self.raft = MockRaft::new(id);
     }

@@ -9,14 +9,14 @@ use tokio::time::Instant;
 use crate::links::Machine;
 use crate::state::ClusterState;
 
-/// The time for which a transfer counts as advancing.
+/// The time after its last packet for which a bulk transfer still counts as in progress.
 const PROGRESS_AGE_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub(crate) struct SlowLink {
     machine: Machine,
     bytes_per_second: usize,
-    /// The times at which the queued messages from and to the machine will have crossed.
+    /// The times at which the link becomes free: first for messages from the machine, then for messages to it.
     free_at: [Instant; 2],
     /// The last time that a bulk transfer advanced, by sender and receiver.
     progress: SortedMap<(Machine, Machine), Instant>,
@@ -89,7 +89,8 @@ impl ClusterState {
         }
     }
 
-    /// Returns the place of the slow link between two machines. If both are slow, only the later link counts.
+    /// Returns the index in `slow_links` of the link between two machines. If both machines are throttled, only the one
+    /// that was throttled later counts.
     fn slow_link_between(&self, one: Machine, other: Machine) -> Option<usize> {
         let is_between = |it: &SlowLink| [one, other].contains(&it.machine);
         self.slow_links.iter().rposition(is_between)

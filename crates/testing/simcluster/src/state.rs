@@ -24,7 +24,7 @@ pub struct ClusterState {
     pub failure_grace: Duration,
     /// The number of linearizable reads of the catalog so far.
     pub catalog_reads: usize,
-    /// True if nothing takes time, and only the test causes faults.
+    /// True for a [scripted](Self::scripted) cluster, in which nothing takes time and only the test causes faults.
     pub(crate) is_scripted: bool,
     pub(crate) raft: MockRaft,
     pub(crate) slow_links: Vec<SlowLink>,
@@ -37,7 +37,7 @@ pub struct ClusterState {
 pub struct Node {
     pub process: Option<Process>,
     pub is_edge: bool,
-    /// True until the controller has registered the current boot.
+    /// True from the start of a process until the controller has registered it.
     pub is_unregistered: bool,
     /// The node gets no new catalog, and its requests to the controller fail. Calls between brokers are unaffected.
     pub is_cut_off: bool,
@@ -45,7 +45,8 @@ pub struct Node {
     pub is_in_minority: bool,
     /// The node gets a new catalog only when it reads the catalog or proposes a command.
     pub is_stale: bool,
-    /// An edge node that skips its own checks of clients, as a changed program would.
+    /// True for an edge node that does not enforce its own restrictions on clients, like a node whose program was
+    /// tampered with.
     pub skips_edge_checks: bool,
     /// The speed that the node reports for its fast links, if it is not unlimited.
     pub link_speed: Option<LinkSpeed>,
@@ -57,7 +58,7 @@ pub struct Node {
 pub struct Process {
     pub life: ProcessHandle,
     pub view: View,
-    /// `None` until the process serves.
+    /// The broker, or `None` while the process is still starting.
     pub broker: Option<Broker>,
 }
 
@@ -118,7 +119,7 @@ impl ClusterState {
         Some(process)
     }
 
-    /// Returns a machine's process and broker, if it serves.
+    /// Returns a machine's process and broker, or `None` if the machine is down or still starting.
     pub fn broker_on(&self, machine: Machine) -> Option<(ProcessHandle, Broker)> {
         let process = self.nodes.get(machine)?.process.as_ref()?;
         Some((process.life.clone(), process.broker.clone()?))

@@ -7,14 +7,15 @@ use model::TopicName;
 use model::limits::GROUP_NAME_BYTES_MAX;
 use wire::mqtt::{DEFAULT_TOPIC, Filter, RETAINED_SUFFIX};
 
-/// A share group's queue name of at least this length may have been truncated, and so may lack the end of its topic's name.
+/// The length from which the name of a share group's queue may have been truncated. The topic name within it may then
+/// be incomplete, so it cannot be looked up.
 const CUT_NAME_BYTES: usize = GROUP_NAME_BYTES_MAX - ".99999".len() - 3;
 
-/// The MQTT topic whose messages a topic holds. For a companion, this is the main topic that it belongs to. For any
-/// other topic, it is the topic itself.
+/// The topic whose MQTT messages another topic holds. For a topic of retained messages, it is the main topic to which
+/// they were published. For any other MQTT topic, it is the topic itself.
 pub(super) struct MqttSource<'a> {
     pub(super) topic: Cow<'a, TopicName>,
-    /// `None` for the default topic.
+    /// The filter of the MQTT names that `topic` claims, or `None` for the default topic, which gets all other names.
     pub(super) claim: Option<&'a Filter>,
 }
 

@@ -22,7 +22,7 @@ use crate::{ANONYMOUS, AclEntry, EVERYBODY, Effect, Operation, Pattern, Subject,
 #[derive(Debug)]
 struct Entry<'a> {
     line: Line,
-    /// [`EVERYBODY`] for a pattern.
+    /// The user to whom a `topic` line applies, or [`EVERYBODY`] for a `pattern` line.
     principal: &'a str,
     operation: Operation,
     effect: Effect,
@@ -163,8 +163,10 @@ impl<'a> ImportedAccess<'a> {
         }
     }
 
-    /// Reports the `topic` lines that override a `deny` pattern in Mosquitto. Keeps a `deny` pattern only if it
-    /// restricts another pattern.
+    /// Adapts the `deny` patterns, which in Mosquitto restrict only other patterns, but in Hark restrict every rule.
+    ///
+    /// Removes a `deny` pattern that overlaps no allowing pattern. For the others, reports each `topic` line that loses
+    /// names to the denial.
     fn resolve_denials(&mut self, patterns: &mut Vec<Entry<'_>>, topics: &[Entry<'_>]) {
         let is_allowance = |it: &&Entry<'_>| it.effect == Allow;
         let allowed = Vec::from_iter(
@@ -208,8 +210,8 @@ impl Entry<'_> {
         rule(user, self.operation, self.effect, &filter)
     }
 
-    /// Returns a filter for all names that the line can match for any client id. It covers every user, unless `user` is
-    /// given.
+    /// Returns a filter for all names that the line can match, by turning each level with a placeholder into `+`. If
+    /// `user` is given, it replaces `{user}` instead.
     fn widest(&self, user: Option<&str>) -> Option<Filter> {
         filter_for(&self.filter, user.into(), Deny)
     }

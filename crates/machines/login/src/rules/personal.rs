@@ -16,7 +16,8 @@ pub(super) struct ResourceRules {
     personal: Vec<(String, NameIndex)>,
 }
 
-/// Returns the version that all nodes need to interpret a rule correctly, or 0 if every release that supports users can.
+/// Returns the cluster version that all nodes need to interpret a rule correctly, or 0 if every release that supports
+/// users can interpret it.
 pub fn version_for_rule(rule: &AclEntry) -> u8 {
     match &rule.resource {
         _ if rule.principal.contains(':') => VERSION_OF_ISSUERS,
@@ -64,7 +65,8 @@ impl ResourceRules {
             .entry(after)
     }
 
-    /// Combines the verdicts that `look_up` finds for a name.
+    /// Returns the combined verdict of the rules that match `name`, with `user` in place of `{user}`. `look_up`
+    /// searches one index, and so selects whether exact rules, prefix rules or both count.
     pub(super) fn verdict(
         &self,
         user: Option<&str>,

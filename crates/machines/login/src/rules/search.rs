@@ -54,8 +54,8 @@ impl Rules {
         })
     }
 
-    /// Returns whether any `deny` rule applies to a user. If none does, the result of [`allow`](Self::allow) holds for
-    /// the whole resource.
+    /// Returns whether any `deny` rule applies to a user. If none does, a caller can skip the checks for denials on
+    /// derived resources, such as the MQTT names in a topic.
     #[must_use]
     pub fn has_denials(&self, subject: Subject<'_>) -> bool {
         self.rights_of(subject).any(|rights| rights.has_denial)
@@ -72,8 +72,10 @@ impl Rules {
         user_topic(name).is_some_and(|name| self.allow(subject, operation, Resource::Topic(&name)))
     }
 
-    /// Searches the names that start with `prefix`. It descends only past a name that an exact rule denies, which bounds
-    /// the search.
+    /// Returns whether the operation is allowed on some topic name that starts with `prefix`.
+    ///
+    /// The search ends at once unless the prefix rules allow the operation. It tries longer names only if `prefix`
+    /// itself is invalid or denied by an exact rule, so it stays small.
     fn allow_extension(&self, subject: Subject<'_>, operation: Operation, prefix: &str) -> bool {
         if !matches!(prefix, "" | "." | "..") && user_topic(prefix).is_none() {
             return false;

@@ -21,7 +21,7 @@ pub(crate) struct WriteAndSync {
 /// For each batch id, the writes that contained the whole batch.
 type Writes = SortedMap<u64, Vec<WriteAndSync>>;
 
-/// Checks S1: every ack follows a write of the whole batch and a sync of that file that succeeded at once.
+/// Checks S1: before every ack, the whole batch was written to a file, and the next sync of that file succeeded.
 pub(crate) fn s1_acked_bytes_were_synced(
     writes: &Writes,
     history: &History,
@@ -100,7 +100,7 @@ pub(crate) fn writes_of_batches(ops: &[Op], history: &History) -> Writes {
     let entries = history.partitions.iter().flat_map(|it| &it.entries);
     let entries: SortedMap<u64, &Entry> = entries.map(|entry| (entry.id, entry)).collect();
     let mut writes = Writes::new();
-    // Backwards, so that each file's next sync is known.
+    // Iterate backwards, so that each file's next sync is known at each write.
     let mut next_syncs: SortedMap<u64, &Op> = SortedMap::new();
     for op in ops.iter().rev() {
         let next_sync = next_syncs.get(&op.inode).copied();

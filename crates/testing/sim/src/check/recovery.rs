@@ -158,8 +158,10 @@ pub(crate) fn holds_exactly(
     })
 }
 
-/// Checks that the surviving unacked appends are a prefix in append order, since group commits are serial. A large run
-/// is written apart from the groups, and keeps its order only within its partition.
+/// Checks that the surviving unacked appends are a prefix in append order, since group commits are serial.
+///
+/// Skips a partition whose unacked appends are large enough to bypass the journal. They may have been written straight
+/// to their segment, and are then ordered only within their partition.
 fn groups_come_in_order(found: &StoreContents, history: &History) -> Result<(), Violation> {
     let mut open: Vec<(u64, bool)> = Vec::new();
     for partition in &history.partitions {

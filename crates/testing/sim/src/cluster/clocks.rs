@@ -60,8 +60,8 @@ impl Clocks {
         Timestamp::from_millis(millis).unwrap_or_default()
     }
 
-    /// Applies the drift to the timings that use tokio timers, which run on true time. Timings that the process
-    /// measures with its own clock are unchanged.
+    /// Scales the timeouts that run on tokio timers by the drift, because those timers use true time. Timeouts that the
+    /// process measures with its own clock already drift, and are unchanged.
     pub(super) fn timings(&self, meant: &Timings) -> Timings {
         let truly = |time: Duration| {
             let end = Instant::ZERO.after(time);

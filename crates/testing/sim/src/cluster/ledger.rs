@@ -20,7 +20,7 @@ pub(super) struct Ledger {
     /// A second catalog that is periodically restored from a snapshot. It must always equal `catalog`.
     restored: Catalog,
     commands: u64,
-    /// For each boot, the earlier boots on its disk, or on the disk that it was copied from.
+    /// For each boot (one start of a process), the earlier boots on its disk, or on the disk that it was copied from.
     ancestors: SortedMap<BootId, Vec<BootId>>,
     /// The name of every topic ever created.
     topics: SortedMap<TopicId, TopicName>,

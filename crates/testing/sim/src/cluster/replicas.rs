@@ -58,11 +58,11 @@ pub struct Report {
     pub handovers: u64,
     pub removed: u64,
     pub replaced: u64,
-    /// Gaps that readers got for batches that were lost with their disks.
+    /// Gaps reported to readers for batches whose every copy was on a replaced disk.
     pub gaps: u64,
     pub deletions: u64,
     pub commits: u64,
-    /// Provisional topics that were merged into another topic.
+    /// Topics that a node created on its own for a first message, and later merged into another topic of the same name.
     pub merged: u64,
     /// Commands that were refused because the rights of their client had changed.
     pub stale_guards: u64,
@@ -83,7 +83,7 @@ pub struct Report {
     pub resent: u64,
     /// Acknowledged records that compaction had removed from a node at the end.
     pub compacted: u64,
-    /// Disks that were full, and had space again.
+    /// Times that a node's log ran out of disk space, and then recovered.
     pub full_disks: u64,
     /// Changes of a topic's mode.
     pub switches: u64,
@@ -213,14 +213,14 @@ fn simulate(
     });
     broker::testing::simulate_disk_time(None);
 
-    // The brokers refer to the world, so nothing else would free them.
+    // The world and its brokers refer to each other. Break that cycle, or neither would be freed.
     let nodes = std::mem::take(&mut world.lock().cluster.nodes);
     drop(nodes);
     lived
 }
 
 async fn live(world: &World, seed: u64) -> Result<(), Violation> {
-    // The remaining machines join later.
+    // Start at least three machines. The others join when the fault phase starts them.
     world.start_cluster(3 + world.below(world.machine_count() as u64 - 2) as usize);
     let topic = world
         .create_topic(segmented(world.new_topic("t", 3)))

@@ -43,7 +43,8 @@ pub(super) fn check_voters_and_leader(
     })
 }
 
-/// Returns the number of voters that these nodes should have. Three are enough if one rack would have most of five.
+/// Returns the number of voters that these nodes should have. At most three are required if any choice of five would
+/// put three in one rack.
 fn voters_wanted(catalog: &Catalog, eligible: &[NodeId]) -> usize {
     let mut sizes = SortedMap::<&str, usize>::new();
     for rack in eligible

@@ -136,7 +136,7 @@ impl Driver {
         })
     }
 
-    /// Runs background steps until all queued appends have completed.
+    /// Runs a fixed number of rounds of the background steps, enough for all queued appends to complete.
     fn drain_queue(&mut self) -> Result<(), Violation> {
         for _ in 0..8 {
             for step in [

@@ -149,9 +149,10 @@ impl World {
         }
     }
 
-    /// Returns whether a process is running and counts as a voter. A process on a copied or restored data directory
-    /// votes only after it registers, and its predecessor then stops voting: Raft cannot tolerate two logs for one
-    /// voter.
+    /// Returns whether a process is running and counts as a voter.
+    ///
+    /// A process on a copied or restored data directory votes only after it has registered and caught up. The process
+    /// that it replaces then stops voting, because Raft cannot tolerate two logs for one voter.
     fn votes(&self, id: Process) -> bool {
         let Some(process) = self.processes.get(&id) else {
             return false;
@@ -260,8 +261,10 @@ impl World {
         Ok(())
     }
 
-    /// Changes the voter set. Raft cannot abort a change that lacks a majority of the new voters, so this checks that
-    /// such a majority responded recently (B3). If that majority has just failed, the mock drops the change.
+    /// Changes the voter set, and checks that a majority of the new voters responded recently (B3).
+    ///
+    /// Real Raft cannot abort a change, and would be stuck without that majority. If the majority has failed since it
+    /// last responded, the mock drops the change.
     fn change_voters(
         &mut self,
         leader: Process,
@@ -308,9 +311,11 @@ impl World {
         answers || self.raft_id(leader) == Some(node)
     }
 
-    /// Checks B1: leadership transfers are rate-limited and go to a node with enough uptime. Moving the only vote
-    /// counts as a transfer. A leader that is draining, removed or no longer a voter is exempt. So is a target whose
-    /// restart is not registered yet, because the leader cannot know about it.
+    /// Checks B1: leadership transfers are rate-limited and go to a node with enough uptime. Replacing the leader in
+    /// the voter set counts as a transfer.
+    ///
+    /// A leader that is draining, removed or no longer a voter is exempt. So is a target whose restart is not
+    /// registered yet, because the leader cannot know about it.
     fn b1_rate_limited_and_target_stable(
         &self,
         leader: Process,

@@ -24,7 +24,7 @@ use crate::check::ensure;
 
 const FAULT_PHASE: Duration = Duration::from_secs(20);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-/// Clients use the tokens of this many users, of which only the last one may have rights.
+/// The number of most recent users whose tokens the clients use. All but the newest have already lost their rights.
 const TOKENS_IN_USE: usize = 3;
 
 type Tokens = Arc<Mutex<Vec<(u64, Token)>>>;
@@ -113,7 +113,8 @@ impl World {
         }
     }
 
-    /// Retries a change on random nodes. Returns `None` if refused, as when an earlier attempt succeeded.
+    /// Makes a change without any access check, and retries it on random nodes. Returns `None` if it is refused
+    /// permanently, as when an earlier attempt has succeeded.
     async fn as_owner<T, F>(&self, change: impl Fn(Broker) -> F) -> Option<T>
     where
         F: Future<Output = Result<T, AccessError>>,

@@ -22,7 +22,7 @@ impl World {
 
     pub(super) fn admit_edge(&self, machine: Machine) {
         let version = VERSION_OF_EDGES;
-        // Cannot be refused.
+        // Edge nodes need this cluster version. The catalog cannot refuse the command here.
         let _ = self.lock().apply(&Command::RaiseVersion { version });
         self.start(machine);
     }

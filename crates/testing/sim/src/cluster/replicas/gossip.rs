@@ -74,7 +74,7 @@ pub(super) async fn live(world: &World) -> Result<(), Violation> {
     world.read_everywhere(&topic).await?;
     readers.iter().for_each(JoinHandle::abort);
 
-    // An edge node would keep the messages that the hubs lose.
+    // The last phase loses messages on purpose. Skip it if there is an edge node, which would still have them.
     if world.lock().edge().is_none() && world.chance(50) {
         world.replace_disks_in_haste(&topic).await?;
     }

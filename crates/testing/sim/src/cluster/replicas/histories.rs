@@ -1,7 +1,10 @@
 //! Simulates the histories of one topic: changes of mode and partitions, deletions, restores and absent nodes.
 //!
-//! The oracle is a list of messages. A topic with any past must serve readers, groups, queues, lookups and MQTT sessions as one
-//! without a past would. Steps run one after the other, and each waits for its result.
+//! A *history* is a list of such steps.
+//!
+//! They run one after the other, and each waits for its result. The reference model, or *oracle*, is a plain list of
+//! messages. Whatever its history, the topic must serve those messages to readers, groups, queues, lookups and MQTT
+//! sessions just as a new topic would.
 
 mod checks;
 mod enumeration;
@@ -38,10 +41,11 @@ const EDGE: Machine = HUBS;
 const DEADLINE: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// One history on its cluster.
+/// The state of one history while it runs.
 struct Run<'a> {
     world: &'a World,
-    /// The default topic of MQTT, so that the key of each message is an MQTT name.
+    /// The topic under test. It is MQTT's default topic, so MQTT clients see each message under its key as the MQTT
+    /// name.
     name: TopicName,
     oracle: Oracle,
     mode: Mode,
@@ -86,7 +90,8 @@ pub(super) async fn live(world: &World, history: &History) -> Result<(), Violati
     run.create(0).await?;
     run.subscribe_session().await?;
 
-    // The last link is checked without messages first, because empty logs have their own faults.
+    // Check once before the final publish. The last step may have left the topic with empty logs, which are a source of
+    // bugs of their own.
     let ending = [Step::Heal, Step::Check, Step::Publish(1), Step::Check];
     for (number, step) in (1..).zip(history.steps.iter().chain(&ending)) {
         world.note(format_args!("step {number}: {step}"));
@@ -162,7 +167,7 @@ impl<'a> Deadline<'a> {
         }
     }
 
-    /// Waits before the next attempt. If the time is up, the obstacle violates the invariant.
+    /// Waits before the next attempt. If the deadline has passed, returns a violation with `obstacle` as its detail.
     async fn pause(&self, obstacle: String) -> Result<(), Violation> {
         if self.world.now() >= self.until {
             return Err(Violation::new(self.invariant, obstacle));

@@ -21,11 +21,13 @@ pub(super) struct PartitionHistory {
     pub(super) committed: SortedMap<Offset, CommittedBatch>,
     /// Base offsets that have not been checked against the replicas yet.
     pub(super) unchecked: Vec<Offset>,
-    /// Each replica's open count and truncation count at the last check. If unchanged, only new batches are checked.
+    /// For each replica, how often its disk had been opened and its log truncated at the last check. While both counts
+    /// are unchanged, only new batches need checking.
     pub(super) checked: SortedMap<NodeId, (u64, u64)>,
     /// Records below this offset may be deleted.
     pub(super) deleted: Offset,
-    /// The end at which the latest message with an id was first sent. Deleting that message could make a node forget its id.
+    /// The partition's end offset when the latest message with an id was first sent. Deletions stop at this offset,
+    /// because a node could forget the id of a deleted message, and store a retry again.
     pub(super) kept_from: Option<Offset>,
     pub(super) delivered: SortedSet<Offset>,
     places: SortedMap<BatchNumber, Offset>,

@@ -1,4 +1,5 @@
-//! A script: leadership moves, often twice, while the leader's disk holds its writes back.
+//! A scripted test in which a partition's leadership moves, often twice, while a node's disk hangs. The writes of a
+//! deposed leader then complete late.
 
 use std::time::Duration;
 

@@ -80,7 +80,8 @@ impl SimMachine {
         };
     }
 
-    /// Copies the current directory for the next process, which so never sees late writes of the killed one.
+    /// Copies the directory of `hark.db` for the next process. Leftover tasks of a killed process may still write to
+    /// the old directory, and the next process must not see those writes.
     pub(super) fn next_files(&mut self) -> io::Result<PathBuf> {
         self.starts += 1;
         let next = self.root.join(format!("{}-{}", self.id, self.starts));
@@ -88,7 +89,8 @@ impl SimMachine {
         if let Some(last) = &self.files {
             for entry in fs::read_dir(last)? {
                 let entry = entry?;
-                // With this file, the copy would count as a restored backup.
+                // Skip the file by which the broker detects a copied directory, or it would take this copy for a
+                // restored backup.
                 if entry.file_name() != "ORIGINAL" {
                     fs::copy(entry.path(), next.join(entry.file_name()))?;
                 }

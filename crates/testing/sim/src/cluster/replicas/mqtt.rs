@@ -52,7 +52,7 @@ pub(super) async fn live(world: &World, seed: u64) -> Result<(), Violation> {
     let devices = Vec::from_iter(devices.map(|it| tokio::spawn(it.run())));
     drop(tokio::spawn(wills::watch(world.clone())));
 
-    // Lets most seeds create the internal topics before the majority is lost.
+    // Wait before the faults begin, so that most seeds create the internal topics while there is a majority.
     world.pass(Duration::from_secs(1)).await?;
     let mut operators = Vec::new();
     if world.chance(60) {
@@ -86,7 +86,7 @@ pub(super) async fn live(world: &World, seed: u64) -> Result<(), Violation> {
         wills::check_repeats(world, machine).await?;
     }
 
-    // Reports what the clients have found since the last check.
+    // Run the periodic check once more, to report any violation that the clients have recorded meanwhile.
     world.pass(CHECK_INTERVAL).await
 }
 
@@ -101,7 +101,7 @@ async fn switch_modes(world: World, topic: TopicName) {
     }
 }
 
-/// Waits until `obstacle` finds none. Otherwise its last one violates `invariant`.
+/// Polls until `obstacle` returns `None`. On timeout, reports its last result as a violation of `invariant`.
 async fn wait_for(
     world: &World,
     invariant: &'static str,
@@ -117,7 +117,7 @@ async fn wait_for(
     }
 }
 
-/// Describes the nodes' retained messages, unless they all have the same.
+/// Describes the nodes' retained messages if they differ, or if no node has one although one was published.
 async fn retained_difference(world: &World, ledger: &Mutex<Ledger>) -> Option<String> {
     let mut numbers = Vec::new();
     for machine in members(world) {

@@ -17,7 +17,7 @@ use super::world::World;
 /// The client's end of a connection. The node notices when it is dropped.
 pub(super) struct Socket {
     pub(super) is_resumed: bool,
-    /// The subscriptions of the session at the connect.
+    /// The subscriptions that the session had when the client connected.
     pub(super) filters: Vec<Filter>,
     to_node: UnboundedSender<InboundPacket>,
     from_node: UnboundedReceiver<OutboundPacket>,

@@ -154,7 +154,8 @@ async fn read_once_each(broker: &Broker, name: &TopicName) -> Result<SortedSet<u
         let Some(polled) = polled.filter(|polled| !polled.records.is_empty()) else {
             return Ok(read);
         };
-        // A reader starts over when its provisional topic is merged.
+        // The topic id changes when the node's provisional topic is merged into another of the same name. The reader
+        // then starts over, so earlier messages are not duplicates.
         if topic.replace(polled.cursor.topic()) != Some(polled.cursor.topic()) {
             read.clear();
         }

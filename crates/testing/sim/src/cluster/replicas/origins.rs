@@ -25,7 +25,7 @@ struct OriginLogs {
     /// The batches with a producer sequence. A node whose disk hangs may forward such a batch to several others.
     retried: SortedSet<BatchNumber>,
     has_disk_hung: bool,
-    /// True once batches may have been lost with all their disks.
+    /// True once the scenario may have destroyed every copy of some batches, so that a log can have holes.
     allows_holes: bool,
     /// For each new batch since the last check, its log and the first machine that stored it.
     unchecked: Vec<(PartitionId, Machine)>,

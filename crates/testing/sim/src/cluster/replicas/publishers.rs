@@ -16,7 +16,8 @@ use super::world::World;
 use crate::Violation;
 use crate::batch::MARK;
 
-/// Few enough to end within the window of message ids.
+/// The limit on attempts to publish a message with an id. It is low, so that the last attempt comes while the broker
+/// still remembers the id.
 const ATTEMPTS_WITH_ID: u32 = 15;
 
 #[derive(Debug, Clone)]
@@ -90,7 +91,8 @@ impl World {
         }
     }
 
-    /// Publishes a record until it has two receipts. The history checks that they, and all readers, see one offset.
+    /// Publishes a record with a message id until it has been acknowledged twice, or the attempts run out. The history
+    /// checks that both receipts and all readers show the same offset.
     async fn deliver_with_id(&self, topic: &Topic, index: PartitionIndex, number: BatchNumber) {
         let record = record_with_id(number);
         {

@@ -1,5 +1,9 @@
-//! Simulates a work queue. Workers take and answer through random nodes during the faults. Afterwards every job must be
-//! acknowledged or failed, and a redrive must deliver the failed ones.
+//! Simulates a work queue.
+//!
+//! During the faults, workers lease jobs and acknowledge, return or reject them through random nodes. Afterwards every
+//! job must be acknowledged or failed, and a redrive must deliver the failed ones.
+//!
+//! A *take* is a worker's request for jobs. An *answer* is its ack, nack, rejection or extension of a lease.
 //!
 //! Every fourth seed uses a gossip topic, on which a queue promises only that no job is lost.
 
@@ -87,7 +91,8 @@ impl Workload {
         } else {
             None
         };
-        // Without a failed topic, failed jobs stay open, and would fill a small queue for good.
+        // Without a failed (dead-letter) topic, failed jobs keep counting against `max_open`, and would block a small
+        // queue for good.
         let is_small = plan.has_failed_topic && world.chance(40);
         let new = NewQueue {
             name: QUEUE.to_owned(),

@@ -24,7 +24,8 @@ use crate::check::{Violation, ensure};
 const FAULT_PHASE: Duration = Duration::from_secs(30);
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(120);
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
-/// The errors of the wrong clock. While a correct node is unreachable, one that is ahead lengthens new delays.
+/// The offsets by which one machine's clock is wrong. The positive ones are small, because a clock that is ahead can
+/// lengthen new delays while a node with a correct clock is unreachable.
 const CLOCK_ERRORS_MS: [i64; 6] = [0, 700, 4_000, 20_000, -4_000, -3_600_000];
 
 /// A handle to the state that the clients share.

@@ -223,8 +223,9 @@ impl World {
                 while self.now() < self.lock().machines[machine].disk_hangs_until {
                     sleep(Duration::from_millis(20)).await;
                 }
-                // Timers run during a pause, so the node would take its disk for hung and forward publishes. The scenario
-                // of new topics expects each node to accept its own.
+                // A paused process normally stops writing too. But its timers keep running, so it concludes that its
+                // disk hangs, and forwards publishes to other nodes. The scenario `NewTopics` expects each node to
+                // accept its own publishes, so there the writes continue.
                 let writes_on = self.lock().scenario == Scenario::NewTopics;
                 if !writes_on && !process.life.wait_while_paused().await {
                     return;
@@ -279,7 +280,7 @@ fn options(scenario: Scenario) -> BrokerOptions {
         commit_retention: Duration::from_secs(3600),
         retention_interval: Duration::from_secs(10),
         initial_rebalance_delay: Duration::ZERO,
-        // Short enough that longer faults get substitutes.
+        // Short enough that the replicas of a node are rebuilt on other nodes during the longer faults.
         rebuild_after: Duration::from_secs(2),
         rebuild_rate: 1 << 20,
         scrub_rate: 0,

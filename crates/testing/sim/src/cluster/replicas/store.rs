@@ -101,7 +101,8 @@ impl SimStore {
     /// Flushes the journal to segments and records its durable end, as the log does when appends pause.
     pub(super) fn rest(&self) {
         if let Some(log) = self.log() {
-            // A full log accepts no append that would make `commit` run the checkpoint that its flush waits for.
+            // The flush is waiting for a checkpoint. `commit` runs one only when an append is blocked, and a full log
+            // accepts no appends, so run it here.
             if log.flush_step() == StepOutcome::Blocked && log.health() == Health::Full {
                 log.checkpoint_step();
             }

@@ -130,7 +130,7 @@ impl World {
         let most = *rng.pick(&[500, 10_000]).unwrap_or(&500);
         let time = Duration::from_millis(100 + rng.below(most));
         self.note(format_args!("node {machine} is paused for {time:?}"));
-        // Its timers keep running while its writes are held back, so it sees a hung disk.
+        // A paused node's timers keep running while its writes are held back, so it may conclude that its disk hangs.
         self.lock().witness.origins.note_hung_disk();
         process.life.pause(true);
         drop(tokio::spawn(async move {

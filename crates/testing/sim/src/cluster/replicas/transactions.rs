@@ -1,5 +1,7 @@
-//! Simulates transactions. Producers of both protocol versions and single requests write to one topic, and commit, abort
-//! or abandon their transactions. Some of their requests arrive a second time, much later. A group copies the topic into another one.
+//! Simulates transactions on one topic, which a group copies into a second topic.
+//!
+//! Kafka-style producers of both protocol versions commit, abort or abandon their transactions, and some of their
+//! requests arrive a second time, later. Other clients send each transaction as a single request.
 //!
 //! In some seeds the first topic gains a partition during the run.
 
@@ -71,7 +73,8 @@ pub(super) async fn live(world: &World) -> Result<(), Violation> {
     if world.chance(30) {
         writers.push(tokio::spawn(it().add_partition()));
     }
-    // A transaction needs several partitions at once, so that few would commit in one long storm.
+    // Alternate short fault phases with calm ones. A transaction needs several partitions to be available at once, so
+    // few would commit during one long fault phase.
     for _ in 0..STORMS {
         world.pass(CALM_PHASE).await?;
         world.storm(FAULT_PHASE).await?;
@@ -124,8 +127,9 @@ impl Workload {
         }
     }
 
-    /// Waits until no transaction is unfinished. Then a last one writes to every partition, so that a reader of its messages
-    /// has passed all others.
+    /// Waits until all transactions have ended, and checks that the readers get exactly the committed ones.
+    ///
+    /// A final transaction writes to every partition. Once a reader has its messages, it has passed all earlier ones.
     async fn converge(&self) -> Result<(), Violation> {
         let until = self.world.now().after(CONVERGENCE_TIMEOUT);
         loop {

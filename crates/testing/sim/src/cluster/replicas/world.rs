@@ -21,9 +21,11 @@ use crate::Violation;
 use crate::trace::Trace;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
-/// A day in 2027. Offsets that jump derive from the time since 2026.
+/// The wall-clock time at which a simulation starts: a day in 2027. It must be after the start of 2026, because a log
+/// whose end is uncertain continues at an offset derived from the time since then.
 const EPOCH_MS: i64 = 1_800_000_000_000;
-/// The limit of one machine's responses, so that some of its simulated batches are replicated as bulk.
+/// The response size limit of one machine. It is so low that even the simulator's small batches are sometimes
+/// replicated by bulk calls.
 const SMALL_RESPONSE_BYTES: usize = 512;
 
 /// A shared handle to the simulation state. Never hold its lock across an await.
@@ -113,7 +115,7 @@ impl World {
         self.lock().machines.len()
     }
 
-    /// Returns a machine's process and broker, if it serves.
+    /// Returns a machine's process and broker, or `None` if the machine is down or still starting.
     pub(super) fn broker_on(&self, machine: Machine) -> Option<(ProcessHandle, Broker)> {
         self.lock().cluster.broker_on(machine)
     }

@@ -18,7 +18,8 @@ pub(super) enum Payload {
     Voters(Vec<Vec<u64>>),
 }
 
-/// Decoded without `control`'s types, so that the checkers do not share their bugs.
+/// The encoding of `control`'s Raft data. It is decoded here without `control`'s types, so that the checkers do not
+/// share their bugs.
 struct ObservedFormat;
 
 impl Format for ObservedFormat {

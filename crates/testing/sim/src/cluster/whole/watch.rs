@@ -27,7 +27,7 @@ pub(super) struct ConsensusObserver {
     pub(super) voters: Vec<SortedSet<RaftId>>,
     /// Leaders that removed themselves from the voter set, with the time of the change.
     self_removals: SortedMap<Origin, Instant>,
-    /// The process behind each leader of a term.
+    /// The process that led, for each term and node.
     leaders: SortedMap<Origin, Process>,
     seen: SortedMap<Process, ProcessObservation>,
     pub(super) newest_revision: u64,

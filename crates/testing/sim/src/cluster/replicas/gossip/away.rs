@@ -24,7 +24,8 @@ impl World {
         }
     }
 
-    /// Reads the topic from the beginning. Gives no verdict if the node exits, is paused or returns meanwhile.
+    /// Checks that the edge node serves every record on its disk. Skips the check if the node exits, is paused or
+    /// regains its uplink during the read.
     async fn read_stored(&self, topic: &Topic, edge: Machine) -> Result<(), Violation> {
         let Some((life, broker)) = self.broker_on(edge) else {
             return Ok(());

@@ -91,7 +91,7 @@ impl World {
                 self.record_violation(self.g2_acked_batch_is_durable(topic, number, &receipt));
                 true
             }
-            // Without a disk, a node depends on the others.
+            // A node whose disk hangs or is full cannot store the batch itself, so it may refuse it.
             Ok(Some(Err(_))) if self.lacks_disk(machine) => {
                 *refusing = None;
                 false

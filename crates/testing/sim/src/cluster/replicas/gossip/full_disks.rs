@@ -15,7 +15,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const FULL_MS_MAX: u64 = 10_000;
 
 impl World {
-    /// Ends before `until`, with space on all disks.
+    /// Fills one random disk after another. Stops before `until`, and leaves space on all disks.
     pub(super) async fn fill_disks(self, until: Instant) {
         loop {
             self.think(3_000).await;
@@ -37,7 +37,7 @@ impl World {
         ));
         self.lock().machines[machine].disk_is_full_until = until;
 
-        // A power cut replaces the disk by one without a limit.
+        // Keep setting the limit, because a simulated power cut replaces the disk with an unlimited one.
         while self.now() < until {
             self.lock().machines[machine]
                 .disk
@@ -52,7 +52,8 @@ impl World {
         self.lock().report.full_disks += u64::from(was_full);
     }
 
-    /// Wakes a full log, which has no thread here. Returns false if it is not full.
+    /// Makes a full log look for free space, as its flush thread would in production. Returns false if the log is not
+    /// full.
     async fn poll_for_space(&self, machine: Machine) -> bool {
         let store = self.lock().machines[machine].store.clone();
         let full = store.filter(|it| it.health() == Health::Full);

@@ -12,7 +12,8 @@ use crate::check::{Violation, ensure};
 
 pub(super) struct ReaderCheck {
     origins: Origins,
-    /// True while nodes may lack records. One that has only the second copy of a batch cannot know of the first.
+    /// True until the nodes have converged. A batch may be in two origin logs, and a node that lacks one of them cannot
+    /// recognise the other copy as a duplicate.
     may_get_both_copies: bool,
     next: SortedMap<PartitionId, Offset>,
     begun: SortedSet<BatchNumber>,
@@ -58,7 +59,8 @@ impl ReaderCheck {
         Ok(())
     }
 
-    /// Returns the next record of a log. Passes over batches that were read in another log, except one at `repeat`.
+    /// Returns the offset and batch that the reader must get next from a log. Skips batches that it has already read in
+    /// another log, unless such a batch starts at the offset `repeat`.
     pub(super) fn next_unread(
         &self,
         log: PartitionId,

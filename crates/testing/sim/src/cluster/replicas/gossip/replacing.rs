@@ -17,9 +17,9 @@ use super::SETTLE_TIME;
 use crate::check::{Violation, ensure};
 
 const SLOW_BYTES_PER_SECOND: usize = 125_000;
-/// So slow that a new disk gets only a part of the topic in [`HASTY_WAIT`].
+/// A link speed so low that a node with a new disk copies only part of the topic within [`HASTY_WAIT`].
 const CRAWLING_BYTES_PER_SECOND: usize = 2_000;
-/// Long enough for a new disk to learn what it lacks.
+/// The pause between two hasty replacements. It is long enough for the node to learn which batches it lacks.
 const HASTY_WAIT: Duration = Duration::from_secs(10);
 const IN_SYNC_WITHIN: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -28,8 +28,9 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 type LastBatches = SortedMap<PartitionId, StoredBatch>;
 
 impl World {
-    /// Replaces the disks of the assigned replicas, each once the one before is in sync. Half of the seeds publish meanwhile.
-    /// Call it after the nodes have converged.
+    /// Replaces the disk of each assigned replica, and waits until that node is in sync before replacing the next.
+    ///
+    /// Half of the seeds keep publishing meanwhile. The nodes must have converged before the call.
     pub(super) async fn replace_disks_in_turn(&self, topic: &Topic) -> Result<(), Violation> {
         let converged = self.lock().witness.origins.last_batches();
         let is_busy = self.chance(50);
@@ -37,7 +38,8 @@ impl World {
         let mut publishers = Vec::from_iter((0..self.machine_count()).map(spawn));
 
         for machine in self.assigned_replicas(topic)? {
-            // Like a clean shutdown, this waits for the newest batches to reach another node.
+            // As in a clean shutdown, stop publishing and wait until the node's newest batches have reached another
+            // node.
             publishers[machine]
                 .iter()
                 .flatten()
@@ -66,7 +68,8 @@ impl World {
         self.pass(SETTLE_TIME).await
     }
 
-    /// Replaces every disk without waiting until the one before is in sync. Readers must get a gap for what that loses.
+    /// Replaces every disk without waiting until the previous node is in sync. That loses batches, and readers must get
+    /// a gap for each of them.
     pub(super) async fn replace_disks_in_haste(&self, topic: &Topic) -> Result<(), Violation> {
         self.lock().witness.origins.allow_holes();
         let machines = self.machine_count();
@@ -77,7 +80,8 @@ impl World {
         }
 
         self.heal();
-        // A node may write the marker of its loss after an earlier one was in sync.
+        // Check every node twice. A later node may record its lost batches only after an earlier node was found in
+        // sync, and the earlier node must then copy that record.
         for machine in (0..machines).chain(0..machines) {
             self.until_in_sync(machine).await?;
         }
@@ -87,7 +91,7 @@ impl World {
         Ok(())
     }
 
-    /// Replaces the disk of a node, and limits its link to this many bytes per second.
+    /// Restarts a node on an empty disk. If `link` is set, limits the node's bandwidth to that many bytes per second.
     pub(super) async fn restart_on_empty_disk(
         &self,
         machine: Machine,
@@ -194,7 +198,7 @@ impl World {
 }
 
 impl State {
-    /// Returns true if other disks have all that a machine has stored since the nodes converged.
+    /// Returns true if every batch written since the nodes converged is on a disk other than that of `machine`.
     fn has_handed_off(&self, machine: Machine, converged: &LastBatches) -> bool {
         let last = self.witness.origins.last_batches();
         let mut newer = last
@@ -223,7 +227,8 @@ impl State {
         })
     }
 
-    /// By G4, a machine that has a batch also has the earlier ones of its log.
+    /// Returns true if a machine's disk has the batch. By invariant G4, it then also has all earlier batches of that
+    /// log.
     fn has_batch(&self, machine: Machine, log: PartitionId, batch: &StoredBatch) -> bool {
         let contents = self.machines[machine].contents.lock();
         let replica = contents.replicas.get(&log);

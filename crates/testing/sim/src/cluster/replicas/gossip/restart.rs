@@ -1,5 +1,8 @@
-//! A script: a node pushes the start of a new epoch to nodes that lack the end of its previous one. Then it restarts
-//! with a clock that is behind that epoch.
+//! A scripted test of the epochs of an origin log. A node that restarts and cannot confirm the end of its log begins a
+//! new epoch, at an offset derived from its clock.
+//!
+//! First the node pushes the start of a new epoch to nodes that lack the end of the previous one. Then it restarts with
+//! a clock that is behind the new epoch.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -26,7 +29,8 @@ pub(super) async fn live(world: &World) -> Result<(), Violation> {
     publish(world, &topic).await?;
     world.lock().kill(ORIGIN, None);
 
-    // A node does not push what it finds on its disk, and the others cannot pull from a node that hears nothing.
+    // Let the node send but not receive. It pushes only its new batches, and the others cannot pull the batch from
+    // before the restart, so they get the new epoch first.
     world.lock().cluster.links.heal();
     world.lock().cluster.links.set(&NetworkFault::Deaf(ORIGIN));
     world.start(ORIGIN);
@@ -37,7 +41,7 @@ pub(super) async fn live(world: &World) -> Result<(), Violation> {
     world.converge().await?;
     world.read_everywhere(&topic).await?;
 
-    // The node cannot have the end of its log confirmed, so it begins another epoch.
+    // An isolated node cannot ask the others where its log ends, so it begins another epoch.
     world.lock().cluster.links.isolate(ORIGIN);
     restart_with_earlier_clock(world);
     publish(world, &topic).await?;

@@ -1,6 +1,7 @@
 //! Checks N1 and N2 on a second gossip topic, whose publishers write a few keys with their own timestamps.
 //!
-//! Lookups at random moments let each node index the logs in another order. Half of the seeds compact the topic.
+//! Keys are looked up at random moments, so that each node indexes the origin logs in a different order. Half of the
+//! seeds compact the topic.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
@@ -25,7 +26,8 @@ use crate::check::{OrViolate, Violation, ensure};
 const KEYS: u64 = 12;
 /// Large enough that segments roll, so that compaction has work.
 const VALUE_BYTES: usize = 1_500;
-/// Own timestamps lie this far back, where no node takes them for clock readings. They have few values, so that many are equal.
+/// The age of the timestamps that publishers set. They are so old that no node mistakes them for a reading of another
+/// node's clock. There are only `TIMESTAMPS` distinct ones, so ties are common.
 const TIMESTAMP_AGE: Duration = Duration::from_secs(3600);
 const TIMESTAMPS: u64 = 40;
 const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -38,7 +40,7 @@ pub(super) struct Values {
     /// The last record of each key in each origin log, as far as receipts and reads have shown.
     last_records: Arc<Mutex<LastRecords>>,
     acknowledged: Arc<AtomicU64>,
-    /// The table of each reader that began with a snapshot.
+    /// For each reader that began with a snapshot, the last value that it has received for each key.
     tables: [Arc<Mutex<Table>>; 3],
 }
 
@@ -225,7 +227,8 @@ impl Values {
         }
     }
 
-    /// Notes the records of one node, including those whose receipts were lost. Returns the end of its logs, and their number.
+    /// Reads and notes all records on one node, including those whose receipts were lost. Returns the cursor at the end
+    /// of the topic, and the number of records.
     async fn read_all(&self, broker: &Broker) -> Result<(Cursor, u64), Violation> {
         let mut count = 0;
         let mut start = ReadStart::Earliest;
@@ -241,7 +244,8 @@ impl Values {
         }
     }
 
-    /// Returns the value of each key: of its last records in all logs, the one with the latest timestamp, offset and log.
+    /// Returns the expected value of each key. Among the key's last records in the origin logs, the latest timestamp
+    /// wins. Ties go to the higher offset, and then to the higher log index.
     fn expected(&self) -> Table {
         let mut best = SortedMap::new();
         for ((key, log), (offset, value)) in &*self.last_records.lock() {

@@ -17,7 +17,7 @@ use super::readers::{Reader, ReaderKind};
 use super::{Deadline, HUBS, Run};
 use crate::Violation;
 
-/// The time after which a subscriber takes it that there is no retained message.
+/// The time after which a subscriber concludes that there is no retained message.
 const RETAINED_WAIT: Duration = Duration::from_millis(200);
 
 impl Run<'_> {
@@ -54,7 +54,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Checks that a new reader gets each message once. A node that has just returned may need time to apply a deletion.
+    /// Checks that a new reader gets each stored message once, and no deleted one. Retries, because a node that has
+    /// just returned may need time to apply a deletion.
     pub(super) async fn check_new_reader(&mut self, machine: Machine) -> Result<(), Violation> {
         let deadline = Deadline::new(self.world, H2);
         loop {
@@ -119,7 +120,8 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Checks that a lag includes all unread messages. It may be higher, because a reader can get messages again.
+    /// Checks that the lag of each group and queue is at least its number of unread messages. The lag may be higher,
+    /// because messages that were already read can be delivered again.
     async fn compare_lags(&self, broker: &Broker) -> Result<(), String> {
         for (name, received) in self.readers.groups() {
             if !self.oracle.has_begun(received) {

@@ -9,7 +9,8 @@ use super::topic::other_mode;
 const DRAWN_STEPS: usize = 16;
 
 impl History {
-    /// Returns all histories of this many steps, except those with a step that has no effect. The steps take turns on the hubs.
+    /// Returns all histories of this many steps, except those with a step that has no effect. Successive steps use the
+    /// hubs in rotation.
     pub fn all(steps: usize) -> Vec<Self> {
         let empty = [Mode::Leader, Mode::Gossip].map(|mode| Self {
             mode,
@@ -20,7 +21,8 @@ impl History {
         })
     }
 
-    /// Draws a long history. Each leaves out some kinds of steps, so that the others meet more often (swarm testing).
+    /// Draws a long random history. Each seed omits some kinds of steps, so that the remaining kinds combine more often
+    /// (swarm testing).
     pub fn draw(seed: u64) -> Self {
         let mut rng = Rng::new(seed);
         let kinds = Step::all(0).len();
@@ -59,7 +61,8 @@ impl History {
         })
     }
 
-    /// Leaves out the steps that every history ends with, and those that would change nothing.
+    /// Returns whether the enumeration should append `step`. It omits partial reads, the steps with which every history
+    /// ends anyway, and steps that would change nothing.
     fn is_worthwhile(&self, step: Step) -> bool {
         let has_published = self.steps.iter().any(|it| matches!(it, Step::Publish(_)));
         let mut since_restore = self

@@ -7,7 +7,8 @@ use simcluster::Machine;
 use super::{EDGE, HUBS, Run};
 use crate::Violation;
 
-/// The time in which the nodes share commits, and an edge node gets the messages of its hubs.
+/// The wait before a node is taken away. It lets the nodes exchange committed offsets, and an edge node fetch the
+/// messages of its hubs.
 const SETTLE_TIME: Duration = Duration::from_millis(500);
 
 /// The nodes that are not part of the cluster's majority now.
@@ -47,7 +48,7 @@ impl AbsentNodes {
 }
 
 impl Run<'_> {
-    /// Returns a hub, or the next one if it is absent.
+    /// Returns `hub`, or the next hub if `hub` is stopped or isolated.
     pub(super) fn present(&self, hub: Machine) -> Machine {
         if self.absences.all().contains(&hub) {
             (hub + 1) % HUBS
@@ -95,7 +96,7 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Waits until any one hub may fail.
+    /// Waits until all hubs are in sync, so that the cluster tolerates the failure of any one of them.
     pub(super) async fn until_ready(&self) -> Result<(), Violation> {
         for hub in 0..HUBS {
             self.until_done(hub, async |it| it.check_in_sync().await)
@@ -124,7 +125,7 @@ impl Run<'_> {
         self.until_ready().await
     }
 
-    /// Waits until a node knows the topic as it is now.
+    /// Waits until a node's catalog has the topic's current id, which changes with each successor.
     async fn until_current(&self, machine: Machine) -> Result<(), Violation> {
         let described = self.until_done(machine, async |broker| {
             let known = broker.topic(&self.name).map_err(|it| it.to_string())?;

@@ -15,7 +15,7 @@ pub(super) struct Oracle {
     messages: Vec<Message>,
     /// The message that each offset has named since the topic was created.
     places: SortedMap<(PartitionIndex, Offset), Number>,
-    /// Each of these messages begins a new order of the keys.
+    /// The message numbers at which the order per key starts afresh, because adding a partition moved the keys.
     order_ends: Vec<Number>,
 }
 
@@ -24,27 +24,29 @@ pub(super) struct Message {
     pub(super) key: &'static str,
     pub(super) node: Machine,
     pub(super) fate: MessageOutcome,
-    /// True if its node was cut off. Such a message may be republished, which gives it another offset and a later place.
+    /// True if the message was published on a node that was cut off. The node may republish it when it returns, so it
+    /// may get another offset and arrive out of order.
     pub(super) is_late: bool,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum MessageOutcome {
     Stored,
-    /// Its publish has failed, or a deletion may have missed it.
+    /// The message may or may not be stored: its publish has failed, or a deletion may have missed it.
     Unknown,
     Deleted,
 }
 
-/// The messages that a reader has received, and the promises that it has.
+/// The messages that a reader has received, and the duplicates that it must tolerate.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Received {
     numbers: SortedSet<Number>,
-    /// The latest message of each key, node and order.
+    /// The latest message for each key, publishing node, and period between two `Oracle::order_ends`.
     latest: SortedMap<(&'static str, Machine, usize), Number>,
     /// The messages before this one may come again, because the reader has been through a fault.
     pub(super) repeats_before: Number,
-    /// True if the reader may have read a late message before it was republished.
+    /// True for a reader that keeps its position throughout the history. Such a reader may get a late message (see
+    /// [`Message::is_late`]) twice: before and after it is republished.
     pub(super) is_lasting: bool,
 }
 
@@ -57,7 +59,8 @@ impl Oracle {
         self.messages.push(message);
     }
 
-    /// Deletes all messages. Late ones may be on their way, and then stay.
+    /// Marks all stored messages as deleted. Those from a node that was cut off become unknown instead, because they
+    /// may be republished after the deletion.
     pub(super) fn empty(&mut self) {
         for message in &mut self.messages {
             message.fate = match message.fate {
@@ -68,7 +71,7 @@ impl Oracle {
         }
     }
 
-    /// Lets later messages overtake the earlier ones of their key.
+    /// Allows messages published from now on to arrive before earlier messages of the same key.
     pub(super) fn end_order(&mut self) {
         self.order_ends.push(self.messages.len());
     }
@@ -102,7 +105,8 @@ impl Oracle {
         values
     }
 
-    /// Returns the messages that a reader has yet to get. It cannot get late ones from nodes that are `absent`.
+    /// Returns the messages that a reader has yet to get. Omits those that a node accepted while it was cut off, if
+    /// that node is still `absent`.
     pub(super) fn missing(&self, received: &Received, absent: &[Machine]) -> Vec<Number> {
         let is_due = |it: &Message| {
             it.fate == MessageOutcome::Stored && !(it.is_late && absent.contains(&it.node))
@@ -128,7 +132,7 @@ impl Oracle {
             .collect()
     }
 
-    /// Checks a record that has an offset, and adds it to those of its reader.
+    /// Like [`Self::receive`], but also checks that the record's offset has never named another message (H4).
     pub(super) fn receive_record(
         &mut self,
         received: &mut Received,
@@ -147,7 +151,8 @@ impl Oracle {
         })
     }
 
-    /// Checks a message, and adds it to those of its reader.
+    /// Checks that a delivered message was published (H2), and is neither a duplicate nor out of order (H3). Adds it to
+    /// `received`.
     pub(super) fn receive(
         &self,
         received: &mut Received,

@@ -1,4 +1,4 @@
-//! The step that publishes. A message is sent once, so no retry can explain a repeat.
+//! The step that publishes. Each attempt sends a new message, so a duplicate at a reader is never caused by a retry.
 
 use std::time::Duration;
 
@@ -59,7 +59,7 @@ impl Run<'_> {
             });
 
             match sent {
-                // Timestamps decide between the values of two nodes.
+                // Let the clock advance. If two nodes have a value for a key, the later timestamp wins.
                 Ok(()) => return self.world.pass(Duration::from_millis(20)).await,
                 Err(why) => deadline.pause(why).await?,
             }

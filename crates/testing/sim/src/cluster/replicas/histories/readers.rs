@@ -37,7 +37,7 @@ pub(super) enum ReaderKind {
     Session,
 }
 
-/// The result of one request of a reader: whether it has moved on, or why the request has failed.
+/// The result of one request of a reader: whether the reader has advanced, or why the request has failed.
 type Progress = Result<bool, String>;
 
 impl Default for Readers {
@@ -57,7 +57,8 @@ impl Default for Readers {
 }
 
 impl Readers {
-    /// Lets the readers whose progress the cluster stores get the messages before `end` again.
+    /// Allows the group, the queue and the MQTT session to get the messages before `end` again. The cluster stores
+    /// their positions, and a fault may set those back.
     pub(super) fn allow_repeats(&mut self, end: Number) {
         for reader in &mut self.0 {
             if !matches!(reader.kind, ReaderKind::Cursor(_)) {
@@ -133,7 +134,7 @@ impl Run<'_> {
     pub(super) async fn read_some(&mut self, hub: Machine) -> Result<(), Violation> {
         let mut readers = std::mem::take(&mut self.readers.0);
         for reader in &mut readers {
-            // A failed request is no fault here.
+            // Ignore a failed request, because this step need not make progress.
             let _ = self.advance(reader, hub, 1).await?;
         }
         self.readers.0 = readers;
@@ -190,7 +191,7 @@ impl Run<'_> {
         };
         let progress = progress.map_err(|it| it.at(format!("{kind:?} on node {machine}")))?;
 
-        // The failed request may have been a commit or an ack.
+        // The failed request may have been a commit or an ack, so messages that were already received may come again.
         if progress.is_err() && !matches!(kind, ReaderKind::Cursor(_)) {
             received.repeats_before = self.oracle.next_number();
         }

@@ -18,10 +18,10 @@ use super::nodes::AbsentNodes;
 use super::{DEADLINE, HUBS, Run};
 use crate::check::{OrViolate as _, Violation, ensure};
 
-/// The time in which the requests of killed processes end.
+/// The wait after killing all processes, in which their requests in flight end.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
 
-/// Calls one hub's broker.
+/// A transport for backup calls that passes them directly to one hub's broker, without HTTP.
 #[derive(Debug)]
 struct DirectCalls {
     world: World,
@@ -113,7 +113,7 @@ impl Transport for DirectCalls {
     }
 }
 
-/// Clients tell from the HTTP status whether an error is transient.
+/// Converts a broker's error to the client's. It needs an HTTP status, from which the client decides whether to retry.
 fn refusal(code: ErrorCode, message: String) -> CallError {
     let status: u16 = if code.is_transient() { 503 } else { 400 };
     CallError::Refused {

@@ -17,16 +17,17 @@ pub struct History {
     pub(super) steps: Vec<Step>,
 }
 
-/// A request goes to the next hub if its own is absent.
+/// One step of a history. Its `Machine` is the hub that gets the request, or the fault. If that hub is absent, a
+/// request goes to the next one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {
     /// Publishes two records and a retained MQTT message. Each node that is cut off gets a record too.
     Publish(Machine),
-    /// Brings the lasting readers to the end.
+    /// Makes the history's cursor, group, queue and MQTT session read to the end of the topic.
     Read(Machine),
-    /// Gives the lasting readers one message each.
+    /// Makes the history's cursor, group, queue and MQTT session read at most one message each.
     ReadSome(Machine),
-    /// Changes to the other mode.
+    /// Changes the topic from leader mode to gossip mode, or back.
     Switch(Machine),
     /// Changes the number of partitions through a successor. Does nothing in gossip mode.
     Repartition(Machine),
@@ -35,17 +36,17 @@ pub(super) enum Step {
     Empty(Machine),
     /// Deletes the topic, and creates it in the other mode.
     Recreate(Machine),
-    /// Heals, backs the cluster up, and restores it into new nodes.
+    /// Brings all nodes back, backs the cluster up, and restores the backup into a new cluster.
     Restore,
     /// Kills a hub, after bringing any other one back.
     Stop(Machine),
     /// Cuts a hub off, after bringing any other one back.
     Isolate(Machine),
-    /// Cuts the edge node off. It joins first, unless it has.
+    /// Cuts the edge node's uplink. If the edge node has not joined the cluster yet, it joins first.
     EdgeAway,
     /// Brings all nodes back.
     Heal,
-    /// Heals, and compares all nodes with the oracle.
+    /// Brings all nodes back, and compares their answers with the oracle.
     Check,
 }
 

@@ -63,7 +63,8 @@ impl Run<'_> {
         // As in Kafka, keys move to other partitions at once.
         self.oracle.end_order();
 
-        // The count includes the partitions that only predecessors have.
+        // The broker's partition count includes partitions that only the topic's predecessors have. So raise the
+        // requested count until the current topic really grows.
         let mut count = before + 1;
         loop {
             let added = self.until_done(hub, async |broker| {
@@ -106,7 +107,7 @@ impl Run<'_> {
         self.create(hub).await
     }
 
-    /// Returns `None` in gossip mode.
+    /// Returns the topic's current number of partitions, or `None` in gossip mode.
     fn partition_count(&self) -> Option<u32> {
         let state = self.world.lock();
         let catalog = state.cluster.catalog();

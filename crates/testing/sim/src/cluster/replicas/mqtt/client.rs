@@ -31,7 +31,8 @@ pub(super) struct Client {
     /// The node of the latest connection.
     machine: Machine,
     is_subscribed: bool,
-    /// The packet to repeat for each open publish. Its id is the number of the message.
+    /// For each unfinished publish, the packet to resend after a reconnect. The packet id is also the message's number
+    /// in the ledger.
     outbox: SortedMap<PacketId, InboundPacket>,
     /// The messages with QoS 2 that wait for PUBREL.
     held: SortedSet<PacketId>,
@@ -99,7 +100,8 @@ impl Client {
         report.resent += self.outbox.len() as u64;
     }
 
-    /// Returns when the node closes the connection, or the client moves. After the faults it stays, and only receives.
+    /// Publishes and receives until the node closes the connection, or the client decides to move. Once the faults have
+    /// ended, the client stays connected and only receives.
     async fn exchange(&mut self, socket: &mut Socket) {
         loop {
             let pause = Duration::from_millis(self.world.below(300));

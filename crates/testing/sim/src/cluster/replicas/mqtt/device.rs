@@ -29,14 +29,15 @@ pub(super) struct Device {
     world: World,
     ledger: Arc<Mutex<Ledger>>,
     id: ClientId,
-    /// False if the will is an alarm, which differs for each connection.
+    /// True if the will is the retained status `offline`. Otherwise it is an alarm that is not retained, and whose
+    /// payload is unique to the connection.
     retains_will: bool,
     attempts: usize,
-    /// The connects that have timed out. Their nodes may still resume the session.
+    /// The connection attempts that have timed out. Their nodes may still resume the session.
     abandoned: Vec<JoinHandle<()>>,
     /// The number of clean starts that had a CONNACK.
     clean_starts: usize,
-    /// True if a node may have resumed the ended session since the last clean start, because it could not know of that.
+    /// True if a node that had not learned of the last clean start may have resumed the session that it ended.
     may_be_revived: bool,
     has_connected: bool,
 }
@@ -56,7 +57,8 @@ impl Device {
         }
     }
 
-    /// Returns when the faults have ended, and the device has lost power.
+    /// Keeps connecting to random nodes until the faults end. The device then loses power, and is returned for the
+    /// checks.
     pub(super) async fn run(mut self) -> Self {
         while !self.ledger.lock().is_calm {
             self.world.think(500).await;
@@ -149,7 +151,7 @@ impl Device {
         filters.iter().all(|it| it.as_str() == self.filter())
     }
 
-    /// Reports its status until the node closes the connection, the device moves, or the faults end.
+    /// Publishes the device's status until the node closes the connection, the device moves, or the faults end.
     async fn stay(&self, mut socket: Socket) {
         let filter = self.filter();
         socket.send(subscribe(&filter, Qos::AtLeastOnce, RetainHandling::Never));
@@ -157,7 +159,7 @@ impl Device {
         let reports_max = if self.world.chance(60) { 4 } else { 30 };
         for _ in 0..=self.world.below(reports_max) {
             if self.ledger.lock().is_calm {
-                // The node notices a loss of power only by the silence.
+                // Lose power: keep the socket open but silent for as long as a node would take to notice.
                 return sleep(KEEP_ALIVE).await;
             }
             let report = self.status(ONLINE);

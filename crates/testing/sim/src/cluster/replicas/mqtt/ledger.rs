@@ -12,7 +12,7 @@ use crate::check::{Violation, ensure};
 pub(super) struct Ledger {
     /// Set when the faults end. Clients then neither publish nor move.
     pub(super) is_calm: bool,
-    /// `Leader` only if the topic never has another mode.
+    /// The topic's mode. It is `Gossip` if the mode changes during the simulation.
     mode: Mode,
     /// The clients that have ever had a SUBACK.
     subscribers: SortedSet<usize>,
@@ -38,7 +38,8 @@ impl Ledger {
         }
     }
 
-    /// Checks M4. In gossip mode the earlier session is merged into the new one later, and M1 still covers its messages.
+    /// Checks M4 when a client gets a new session instead of resuming its own. That is allowed in gossip mode, where
+    /// the two sessions are merged later. M1 still requires the messages of both.
     pub(super) fn on_new_session(&self, client: usize) -> Result<(), Violation> {
         let is_lost = self.mode == Mode::Leader && self.subscribers.contains(&client);
         ensure(!is_lost, M4, || {
@@ -46,7 +47,7 @@ impl Ledger {
         })
     }
 
-    /// Returns true if nodes serve sessions without knowing of each other.
+    /// Returns true in gossip mode, where several nodes may serve the same session without knowing of each other.
     pub(super) fn may_diverge(&self) -> bool {
         self.mode == Mode::Gossip
     }
@@ -75,7 +76,8 @@ impl Ledger {
         }
     }
 
-    /// Checks M2 and M3.
+    /// Checks that a delivered message was published (M2), and in leader mode that a message with QoS 2 arrives only
+    /// once (M3).
     pub(super) fn on_delivery(
         &mut self,
         client: usize,

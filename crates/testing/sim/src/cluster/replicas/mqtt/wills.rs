@@ -18,7 +18,8 @@ const CLIENT: &str = "watcher";
 /// The silence after which the backlog counts as read.
 const QUIET_TIME: Duration = Duration::from_secs(2);
 
-/// Leaves a persistent session that collects the wills, unless the node fails first.
+/// Subscribes a persistent session to the wills and disconnects, so that they accumulate in its backlog. Gives up if
+/// the node does not respond.
 pub(super) async fn watch(world: World) {
     let subscribed = async {
         let mut socket = Socket::connect(&world, 0, Login::persistent(CLIENT.into())).await?;

@@ -52,7 +52,7 @@ impl Workload {
         }
     }
 
-    /// Runs one worker, which processes the jobs of a take concurrently.
+    /// Runs one worker, which leases a few jobs at a time and processes them concurrently.
     pub(super) async fn work(self, worker: u32) {
         let mut acks = Vec::new();
         loop {
@@ -108,7 +108,8 @@ impl Workload {
         Some(taken.records)
     }
 
-    /// Runs a job, and answers for it. Returns its lease if the next take is to acknowledge it.
+    /// Simulates the work on a job, and usually sends a random verdict. Returns the lease if the worker's next request
+    /// for jobs should carry the ack instead.
     async fn process(&self, job: &LeasedRecord) -> Option<Lease> {
         if self.ledger.lock().is_calm {
             return Some(job.lease);
@@ -125,7 +126,7 @@ impl Workload {
             5..10 => {
                 for _ in 0..2 {
                     sleep(job.duration * 2 / 5).await;
-                    // Never shorter, because a delayed request would then cut a later extension short.
+                    // Never request a shorter lease. If that request were delayed, it would shorten a later extension.
                     let lease = self.world.chance(30).then_some(job.duration * 2);
                     self.answer(job.lease, Verdict::Extend { lease }).await;
                 }

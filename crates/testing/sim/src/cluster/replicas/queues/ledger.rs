@@ -1,8 +1,10 @@
 //! The history that the clients of a queue observed, and the invariants that it must satisfy.
 //!
-//! A lease is *live* from the response of its take until its worker sends an ack, a nack or a rejection, or until its
-//! duration has passed since the take or the last confirmed extension was sent. The queue starts its timer later than
-//! that, and all clocks of this simulation run at the same rate, so a live lease is valid.
+//! A lease is *live* from the moment that its worker receives it.
+//!
+//! It stops being live when the worker sends an ack, a nack or a rejection, or when its duration has passed. The
+//! duration counts from the sending of the lease request, or of the last confirmed extension. The queue starts its own
+//! timer later, and all clocks here run at the same rate, so the queue must treat a live lease as valid.
 
 use std::time::Duration;
 
@@ -87,7 +89,7 @@ impl Ledger {
         })
     }
 
-    /// Checks a delivery by a take that was sent at `sent`.
+    /// Checks the delivery of a job whose lease was requested at `sent`.
     pub(super) fn on_delivery(
         &mut self,
         job: &LeasedRecord,
@@ -112,7 +114,8 @@ impl Ledger {
         if is_live {
             self.job(job.lease).unconfirmed_acks.clear();
         }
-        // A response may be delayed. A lease that arrives expired is known to follow only the events before its take.
+        // `follows` tells whether the queue certainly held this lease after an event. A live lease is valid now. One
+        // that arrived expired may have been granted at any time since its request was sent.
         let follows = |event: Instant| is_live || event < sent;
         self.q2_no_delivery_after_an_ack(job, follows)?;
         self.q3_one_live_lease_for_each_key(job.lease, now)?;
@@ -137,7 +140,8 @@ impl Ledger {
         sent: Instant,
         now: Instant,
     ) -> Result<(), Violation> {
-        // A fallback coordinator refuses the retry of an ack that the regular one may have applied.
+        // `Foreign` leaves the ack's outcome unknown: a fallback coordinator refuses the retry of an ack that the
+        // regular coordinator may already have applied.
         if *verdict == Verdict::Ack && result != Err(LeaseError::Foreign) {
             let job = self.job(lease);
             if let Some(index) = job.unconfirmed_acks.iter().position(|it| *it == lease) {
@@ -180,7 +184,8 @@ impl Ledger {
     ) -> Result<(), Violation> {
         let position = position(job);
         let lease = job.lease;
-        // A failover may copy a failed job twice, and a redrive then opens each copy as a message of its own.
+        // After a failover, a failed job may be written to the failed topic twice. A redrive then delivers each copy as
+        // a separate message, so acknowledging one does not rule out the other.
         let may_have_copies = self.plan.has_failed_topic && self.may_be_redriven(position);
         let mut acks = self.jobs[&position].acks.iter();
         let earlier =
@@ -206,7 +211,8 @@ impl Ledger {
         })
     }
 
-    /// Checks that no job is delivered after a later one of its key. With Q1, it was then finished before that one began.
+    /// Checks Q4: no job is delivered after a later job of the same key. Since no job is lost (Q1), each job must then
+    /// have finished before the next one began.
     fn q4_keys_are_delivered_in_order(
         &mut self,
         job: &LeasedRecord,
@@ -243,7 +249,8 @@ impl Ledger {
         })
     }
 
-    /// Leases whose responses were lost use attempts too, so with few attempts any job may have failed.
+    /// Returns whether a job may have failed and been redriven. If attempts are limited, that is true of any job,
+    /// because a lease whose response was lost also uses up an attempt.
     fn may_be_redriven(&self, position: Position) -> bool {
         self.has_redriven
             && (self.jobs[&position].is_rejected || self.plan.max_attempts < UNLIMITED_ATTEMPTS)

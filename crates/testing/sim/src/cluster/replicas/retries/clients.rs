@@ -145,7 +145,8 @@ impl Workload {
         }
     }
 
-    /// Runs a worker that drops some of its jobs. They stay open while later ones are finished.
+    /// Runs a worker that ignores some jobs on their first delivery. Those stay unfinished while later jobs are
+    /// acknowledged.
     async fn work(self, worker: &str) {
         let mut acks = Vec::new();
         loop {

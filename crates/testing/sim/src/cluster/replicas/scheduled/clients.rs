@@ -22,7 +22,8 @@ impl Workload {
                 if !self.schedule(messages.clone(), attempt > 0).await {
                     continue;
                 }
-                // A retry schedules a delivered message again, and cancelling that would prove nothing.
+                // Cancel only if the first attempt succeeded. A retry may schedule a message that was already
+                // delivered, and a confirmed cancellation would then look like a violation of D3.
                 if attempt == 0 && self.world.chance(40) {
                     drop(tokio::spawn(self.clone().cancel(ids[0].clone())));
                 }

@@ -15,14 +15,17 @@ const ROUNDING: Duration = Duration::from_millis(2);
 #[derive(Debug, Default)]
 pub(super) struct Ledger(SortedMap<String, Message>);
 
-/// All times are true times, except that of the receipt.
+/// The clients' knowledge of one delayed message. `not_before` is in true time, whereas `waited_for` comes from a node,
+/// whose clock may be wrong.
 #[derive(Debug, Default)]
 struct Message {
     not_before: Timestamp,
     is_acknowledged: bool,
-    /// The time in the receipt, if that was the first attempt's and arrived before the message was due.
+    /// The delivery time in the receipt. It is set only if the first attempt was acknowledged before the message was
+    /// due.
     waited_for: Option<Timestamp>,
-    /// True if it waited in `__scheduled` instead of a node's own log.
+    /// True if the message waited in the replicated topic `__scheduled`, instead of the log of the node that accepted
+    /// it.
     is_replicated: bool,
     may_be_cancelled: bool,
     is_cancelled: bool,
@@ -84,8 +87,11 @@ impl Ledger {
         Some(format!("{id} has not arrived: {message:?}"))
     }
 
-    /// A message that was stored before its time must precede all later ones in its partition. In a gossip topic that
-    /// holds among the messages of one log: a node that steps aside schedules in `__scheduled` instead of its own.
+    /// Checks D4: within a partition, messages that were stored before they were due arrive in the order of their
+    /// delivery times.
+    ///
+    /// In a gossip topic, this holds only among messages that waited in the same place. They normally wait in the
+    /// accepting node's own log, but in `__scheduled` if that node cannot use its log, as when its disk hangs.
     pub(super) fn check_order(&self, mode: Mode) -> Result<(), Violation> {
         let waited = self.0.iter().filter_map(|(id, it)| {
             let (partition, offset) = it.position?;

@@ -6,7 +6,8 @@ use sorted::{SortedMap, SortedSet};
 use super::super::check::{T1, T2, T3};
 use crate::check::{Violation, ensure};
 
-/// The value of a message is the number of its transaction, and its own number in it.
+/// The state of each transaction, by its number. A message's value has the number of its transaction, followed by its
+/// own number within that transaction.
 #[derive(Debug, Default)]
 pub(super) struct Ledger(SortedMap<u64, Transaction>);
 

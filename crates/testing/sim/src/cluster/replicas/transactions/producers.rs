@@ -17,14 +17,15 @@ use super::ledger::Stage;
 const TIMEOUT: Duration = Duration::from_secs(4);
 const ATTEMPTS: u32 = 8;
 
-/// One incarnation of a transactional id.
+/// A producer's state from the initialisation of its transactional id until it is fenced or gives up.
 struct Session {
     transaction: TransactionContext,
     sequences: Vec<Sequence>,
 }
 
 impl Workload {
-    /// A producer that `renews_epoch` for each transaction uses the second version of the protocol.
+    /// Runs transactions forever. With `renews_epoch`, the producer uses version 2 of the protocol (KIP-890), in which
+    /// each transaction gets a new epoch.
     pub(super) async fn produce(self, id: &'static str, renews_epoch: bool) {
         let id: TransactionalId = id.parse().unwrap_or_else(|error| panic!("{error}"));
         loop {

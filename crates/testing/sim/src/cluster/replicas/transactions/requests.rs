@@ -48,7 +48,8 @@ impl Workload {
         Some(number)
     }
 
-    /// Runs a group member that copies the input to the output. Sometimes it is slower than its session.
+    /// Runs a group member that copies the input topic to the output topic. Sometimes it stalls for longer than its
+    /// session timeout.
     pub(super) async fn copy(self, name: &'static str) {
         loop {
             self.world.think(100).await;

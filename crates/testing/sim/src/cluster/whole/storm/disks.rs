@@ -29,7 +29,8 @@ impl World {
         });
     }
 
-    /// Restores a backup that every other node can recognise as stale, which is rare. Otherwise backs up a data directory.
+    /// Restores a data directory from a backup that every other node can recognise as stale. Such a backup is rare; if
+    /// there is none, backs up the directory of `machine` instead.
     pub(super) fn back_up_or_restore(&self, machine: Machine) {
         let old = self.lock().old_backup();
         let Some((machine, backup)) = old else {
@@ -122,9 +123,10 @@ impl State {
         }
     }
 
-    /// Returns whether a process started on `backup` would be rejected: every other node is up and knows a later boot,
-    /// and the leader is reachable. Until then a restored backup is indistinguishable from a node that was switched
-    /// off.
+    /// Returns whether a process started on `backup` would certainly be rejected.
+    ///
+    /// That requires that every other node is up and knows of a later start of this node, and that the leader is
+    /// reachable. Until then, a restored backup is indistinguishable from a node that was switched off.
     fn is_known_to_be_old(&self, machine: Machine, backup: &WholeDisk) -> bool {
         let is_other = |control: &Control| {
             let catalog = control.view();
