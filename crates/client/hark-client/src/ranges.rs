@@ -62,9 +62,9 @@ impl Ranges {
     pub fn missing_between(&self, first: u64, last: u64) -> Self {
         let mut missing = Self::default();
         let mut next = first;
-        for (start, end) in self.runs() {
+        for (start, end) in self.runs().take_while(|(start, _)| *start <= last) {
             if start > next {
-                missing.insert_run(next, last.min(start - 1));
+                missing.insert_run(next, start - 1);
             }
             next = next.max(end + 1);
         }
@@ -137,6 +137,7 @@ mod tests {
             (1, 10, "1-2, 5-7, 9-10"),
             (3, 8, "5-7"),
             (4, 5, "5"),
+            (1, 3, "1-2"),
             (9, 8, ""),
         ];
         for (first, last, expected) in cases {
