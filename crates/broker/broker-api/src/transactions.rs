@@ -77,7 +77,7 @@ pub struct TransactRequest {
     /// The idempotency key. A repeated request with the same id returns the original receipts, and changes nothing.
     pub id: String,
     pub messages: Vec<TransactMessage>,
-    pub input: Option<TransactInput>,
+    pub input: Option<ConsumedInput>,
 }
 
 #[derive(Debug, Clone)]
@@ -89,7 +89,7 @@ pub struct TransactMessage {
 
 /// The input messages that a transaction has processed, and that it commits or acknowledges.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum TransactInput {
+pub enum ConsumedInput {
     /// Moves a group's commit to `cursor`, provided that the group's next unprocessed message is the first one after
     /// `from`.
     Commit {
@@ -108,7 +108,7 @@ pub struct TransactResponse {
     pub is_repeat: bool,
 }
 
-impl TransactInput {
+impl ConsumedInput {
     pub fn group(&self) -> &str {
         match self {
             Self::Commit { group, .. } | Self::Ack { group, .. } => group,

@@ -1,7 +1,7 @@
 //! The requests that coordinators accept from an edge node: queries, and the requests of consumers and workers in the
 //! topics that the node may use.
 
-use broker_api::{NewQueue, TransactInput};
+use broker_api::{ConsumedInput, NewQueue};
 use broker_remote::{EdgeRefusal, EdgeRights};
 use model::TopicName;
 use wire::cursor::Cursor;
@@ -57,10 +57,10 @@ fn check_group(edge: EdgeRights<'_>, request: &GroupRequest) -> Verdict {
         GroupRequest::Queue(request) => check_queue(edge, request),
         GroupRequest::Share(request) => check_share(edge, request),
         GroupRequest::Transaction(request) => match &**request {
-            TransactionRequest::Stage(_, TransactInput::Commit { cursor, .. }) => {
+            TransactionRequest::Stage(_, ConsumedInput::Commit { cursor, .. }) => {
                 check_cursor(edge, cursor)
             }
-            TransactionRequest::Stage(_, TransactInput::Ack { .. }) => Ok(()),
+            TransactionRequest::Stage(_, ConsumedInput::Ack { .. }) => Ok(()),
             TransactionRequest::End(..) => Err(EdgeRefusal::HubOnly),
         },
         // An edge node may delete only the queue of a shared MQTT subscription, which the subscription's first and last

@@ -1,6 +1,6 @@
 //! Connects polls to the [`DeliveryTracker`] of their group, so that a partition has one reader at a time.
 //!
-//! A group's *ledger* is its [`GroupDeliveryState`], which tracks the records that consumers have received and not
+//! A group's *ledger* is its [`HandoverState`], which tracks the records that consumers have received and not
 //! committed.
 
 use std::cell::OnceCell;
@@ -22,11 +22,11 @@ use super::coordinator::Coordinator;
 use super::slot::ConsumerSlot;
 
 #[derive(Debug, Default)]
-pub(super) struct DeliveryStates(Mutex<SortedMap<GroupName, Arc<GroupDeliveryState>>>);
+pub(super) struct DeliveryStates(Mutex<SortedMap<GroupName, Arc<HandoverState>>>);
 
 /// The in-memory state of one group that outlives its members' sessions.
 #[derive(Debug, Default)]
-pub(super) struct GroupDeliveryState {
+pub(super) struct HandoverState {
     /// Locked before the coordinator's machine, never after it.
     deliveries: Mutex<DeliveryTracker>,
     /// Orders commits, because one commit cannot see another until that is stored.
@@ -57,7 +57,7 @@ struct GroupView<'a> {
 
 impl DeliveryStates {
     /// Returns a group's delivery state, or a temporary empty one if the group has none.
-    pub(super) fn of(&self, group: &GroupName) -> Arc<GroupDeliveryState> {
+    pub(super) fn of(&self, group: &GroupName) -> Arc<HandoverState> {
         self.0.lock().get(group).cloned().unwrap_or_default()
     }
 
@@ -94,7 +94,7 @@ impl DeliveryStates {
     }
 }
 
-impl GroupDeliveryState {
+impl HandoverState {
     /// Forgets all deliveries, so that earlier cursors can no longer be committed late.
     pub(super) fn clear(&self) {
         *self.deliveries.lock() = DeliveryTracker::default();

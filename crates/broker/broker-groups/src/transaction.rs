@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use broker_api::error::{FetchError, GroupError, Outage, QueueError};
 use broker_api::{
-    ClassicError, DuplicatePolicy, ReadMode, ReadPositions, ReadRequest, ReadStart, TransactInput,
+    ClassicError, ConsumedInput, DuplicatePolicy, ReadMode, ReadPositions, ReadRequest, ReadStart,
 };
 use broker_partitions::topic::Topic;
 use groups::{CommitRequest, EndTransaction, Error, GroupName, GroupReply, Request};
@@ -78,15 +78,15 @@ impl Groups {
         };
 
         match input {
-            TransactInput::Ack { leases, .. } => {
+            ConsumedInput::Ack { leases, .. } => {
                 let queue = coordinator.queue_of(group.as_str(), &leases)?;
                 let queue = queue.ok_or(GroupError::Lease(LeaseError::Foreign))?;
                 queue.stage(transaction, &leases).await
             }
-            TransactInput::Commit { .. } if coordinator.queues.get(&group).is_some() => {
+            ConsumedInput::Commit { .. } if coordinator.queues.get(&group).is_some() => {
                 Err(QueueError::IsQueue.into())
             }
-            TransactInput::Commit { from, cursor, .. } => {
+            ConsumedInput::Commit { from, cursor, .. } => {
                 // So far the group may exist only at a fallback coordinator. Report a conflict, so that the member
                 // polls again, which creates the group here.
                 let is_gossip = self.topics.is_or_became_gossip(cursor.topic());

@@ -15,7 +15,8 @@ use super::Topics;
 use crate::log_extent::LogExtent;
 
 impl Topics {
-    /// Prepares for batches from another node: ensures that a restart will look for their producers and transactions.
+    /// Prepares for batches from another node. If they have producer ids or belong to transactions, ensures that the
+    /// partition has a snapshot, from which a restart rebuilds its tables of producers and transactions.
     pub async fn prepare_to_replicate(
         &self,
         replica: &Arc<Replica>,

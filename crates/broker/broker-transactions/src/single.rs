@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use broker_api::error::{Outage, TransactError, TransactionError};
 use broker_api::{
-    Acks, Receipt, TransactInput, TransactRequest, TransactResponse, TransactionContext,
+    Acks, ConsumedInput, Receipt, TransactRequest, TransactResponse, TransactionContext,
 };
 use broker_groups::message::staged::TransactionRequest;
 use broker_partitions::topic::Topic;
@@ -174,7 +174,7 @@ impl Transactions {
         &self,
         transaction: &TransactionContext,
         parts: Vec<PartitionBatches>,
-        input: Option<(Transaction, TransactInput)>,
+        input: Option<(Transaction, ConsumedInput)>,
     ) -> Result<Vec<Receipt>, TransactError> {
         let stage = async {
             let Some((by, input)) = input else {
@@ -279,7 +279,7 @@ impl Drop for Attempt {
     }
 }
 
-fn targets_of(parts: &[PartitionBatches], input: Option<&TransactInput>) -> Vec<ParticipantTarget> {
+fn targets_of(parts: &[PartitionBatches], input: Option<&ConsumedInput>) -> Vec<ParticipantTarget> {
     let logs = parts
         .iter()
         .map(|it| ParticipantTarget::Log(it.topic.partition_id(it.partition)));

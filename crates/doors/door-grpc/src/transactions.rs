@@ -1,6 +1,6 @@
 //! The `Transact` method.
 
-use broker::{TransactInput, TransactMessage};
+use broker::{ConsumedInput, TransactMessage};
 use bytes::Bytes;
 use door::{Door, RequestedMessage, parse_cursor};
 use grpc_api::transact_request::Input;
@@ -47,13 +47,13 @@ fn message(request: PublishRequest) -> Result<RequestedMessage, GrpcError> {
     })
 }
 
-fn input(input: Input) -> Result<TransactInput, GrpcError> {
+fn input(input: Input) -> Result<ConsumedInput, GrpcError> {
     Ok(match input {
-        Input::Commit(commit) => TransactInput::Commit {
+        Input::Commit(commit) => ConsumedInput::Commit {
             from: parse_cursor(&commit.start)?,
             cursor: parse_cursor(&commit.cursor)?,
             group: commit.group,
         },
-        Input::Ack(TransactAck { group, leases }) => TransactInput::Ack { group, leases },
+        Input::Ack(TransactAck { group, leases }) => ConsumedInput::Ack { group, leases },
     })
 }

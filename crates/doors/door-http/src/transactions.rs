@@ -1,6 +1,6 @@
 //! The route that runs a transaction.
 
-use broker::{TransactInput, TransactMessage};
+use broker::{ConsumedInput, TransactMessage};
 use door::RequestedMessage;
 use http_api::{PublishRequest, TransactAck, TransactAnswer, TransactCommit, TransactRequest};
 use model::PartitionIndex;
@@ -49,20 +49,20 @@ fn message(request: PublishRequest) -> Result<RequestedMessage, HttpError> {
 fn input(
     commit: Option<TransactCommit>,
     ack: Option<TransactAck>,
-) -> Result<Option<TransactInput>, HttpError> {
+) -> Result<Option<ConsumedInput>, HttpError> {
     Ok(match (commit, ack) {
         (Some(_), Some(_)) => {
             return Err(HttpError::invalid_request(
                 "give 'commit' or 'ack', not both",
             ));
         }
-        (Some(commit), None) => Some(TransactInput::Commit {
+        (Some(commit), None) => Some(ConsumedInput::Commit {
             from: cursor(&commit.from)?,
             cursor: cursor(&commit.cursor)?,
             group: commit.group,
         }),
         (None, ack) => {
-            ack.map(|TransactAck { group, leases }| TransactInput::Ack { group, leases })
+            ack.map(|TransactAck { group, leases }| ConsumedInput::Ack { group, leases })
         }
     })
 }

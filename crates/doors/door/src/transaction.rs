@@ -1,7 +1,7 @@
 //! Runs a transaction that a client submits in a single request: its messages, and optionally a group's commit or a
 //! queue's acks.
 
-use broker::{Receipt, TransactError, TransactInput, TransactMessage, TransactRequest};
+use broker::{ConsumedInput, Receipt, TransactError, TransactMessage, TransactRequest};
 use model::TopicName;
 
 use crate::Door;
@@ -27,7 +27,7 @@ impl Door {
         &self,
         id: String,
         messages: Vec<RequestedMessage>,
-        input: Option<TransactInput>,
+        input: Option<ConsumedInput>,
     ) -> Result<TransactionReceipts, TransactError> {
         if messages.iter().any(|it| it.has_options) {
             return Err(TransactError::MessageOptions);

@@ -22,7 +22,8 @@ pub const TLS_HANDSHAKE: u8 = 0x16;
 /// write timeout.
 const UNSENT_BYTES_MAX: usize = 32 * 1024;
 
-/// The options for the steps that may precede a connection's protocol: a PROXY header, TLS and a fixed reply.
+/// The options for the steps that may precede a connection's protocol: a PROXY header, TLS, and a [`FixedReply`]
+/// that the listener sends by itself.
 #[derive(Debug, Clone, Default)]
 pub struct TransportOptions {
     /// The proxies that may send a PROXY protocol header.

@@ -22,10 +22,10 @@ use crate::{
     Transaction, WriteId,
 };
 
-/// The groups by name. They are boxed because the chunks of a map may be half empty.
+/// The groups by name. A group is large, so it is boxed to keep the unused slots of the map small.
 type Groups = SortedMap<GroupName, Box<Group>>;
 
-/// The coordinator of a node's groups. Created by [`CoordinatorLoader`](crate::CoordinatorLoader).
+/// The coordinator of the groups in one partition of `__groups`. Created by [`CoordinatorLoader`](crate::CoordinatorLoader).
 ///
 /// The host passes every event to [`handle`](Self::handle), drains [`poll`](Self::poll), and sends [`Input::Tick`] no
 /// later than [`deadline`](Self::deadline).

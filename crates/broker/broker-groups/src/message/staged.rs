@@ -1,7 +1,7 @@
 //! The transaction requests for groups and queues that have no counterpart in Kafka's protocol. Supported from
 //! inter-node protocol version 18 on.
 
-use broker_api::TransactInput;
+use broker_api::ConsumedInput;
 use broker_remote::codec::RpcFormat;
 use groups::GroupName;
 use wire::transaction::{Outcome, Transaction};
@@ -9,7 +9,7 @@ use wire::transaction::{Outcome, Transaction};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum TransactionRequest {
     /// Stages a commit or acks.
-    Stage(Transaction, TransactInput),
+    Stage(Transaction, ConsumedInput),
     /// Applies or discards the changes that a transaction has staged in a group or queue.
     End(Transaction, GroupName, Outcome),
 }

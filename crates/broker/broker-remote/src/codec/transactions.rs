@@ -2,7 +2,7 @@
 
 use broker_api::error::TransactionError;
 use broker_api::{
-    ActiveProducer, Isolation, TransactInput, TransactionContext, TransactionDescription,
+    ActiveProducer, ConsumedInput, Isolation, TransactionContext, TransactionDescription,
     TransactionList, Watermarks,
 };
 use transactions::{
@@ -46,7 +46,7 @@ wire::coded! { RpcFormat:
         9 => IdReused,
     }
     enum TransactionError { 1 => Refused(error), 2 => CoordinatorUnavailable(why), 3 => Publish(error) }
-    enum TransactInput { 1 => Commit { group, from, cursor }, 2 => Ack { group, leases } }
+    enum ConsumedInput { 1 => Commit { group, from, cursor }, 2 => Ack { group, leases } }
     struct TransactionContext { id, producer, enrols }
     struct TransactionDescription { id, producer, phase, timeout, started, partitions, groups }
     struct TransactionList { transactions, is_incomplete }

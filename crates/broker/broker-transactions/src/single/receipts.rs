@@ -4,7 +4,7 @@
 //! timestamp, leader epoch and copies, in the encoding of [`wire::codec`] with varints. Last comes a list with the
 //! nodes of each message, which version 1 does not have.
 
-use broker_api::{Receipt, TransactInput, TransactRequest};
+use broker_api::{ConsumedInput, Receipt, TransactRequest};
 use model::{LeaderEpoch, Mode, NodeId, Offset, PartitionIndex, Timestamp};
 use ring::digest::{Context, SHA256};
 use wire::codec::{Format, Reader, Writer};
@@ -92,13 +92,13 @@ pub(super) fn digest(request: &TransactRequest) -> [u8; 16] {
     }
     add(request.input.as_ref().map(|it| it.group().as_bytes()));
     match &request.input {
-        Some(TransactInput::Commit { from, cursor, .. }) => {
+        Some(ConsumedInput::Commit { from, cursor, .. }) => {
             add(None);
             [from, cursor]
                 .iter()
                 .for_each(|it| add(Some(it.encode().as_bytes())));
         }
-        Some(TransactInput::Ack { leases, .. }) => {
+        Some(ConsumedInput::Ack { leases, .. }) => {
             leases.iter().for_each(|it| add(Some(it.as_bytes())));
         }
         None => {}

@@ -1,7 +1,7 @@
 //! The operation that runs a whole transaction in one request.
 
 use broker_api::error::{GroupError, PublishError, TransactError};
-use broker_api::{FailedCopies, TransactInput, TransactRequest, TransactResponse};
+use broker_api::{ConsumedInput, FailedCopies, TransactRequest, TransactResponse};
 use groups::GroupName;
 use model::Record;
 use model::limits::TRANSACTION_MESSAGES_MAX;
@@ -41,7 +41,7 @@ impl Client {
             }
 
             let topics = async {
-                if let Some(TransactInput::Commit { cursor, .. }) = &request.input {
+                if let Some(ConsumedInput::Commit { cursor, .. }) = &request.input {
                     self.check_cursor(cursor).await.map_err(GroupError::from)?;
                 }
                 let mut topics = Vec::with_capacity(by_topic.len());
@@ -82,7 +82,7 @@ impl Client {
         })
     }
 
-    fn check_input(&self, input: &TransactInput) -> Result<(), GroupError> {
+    fn check_input(&self, input: &ConsumedInput) -> Result<(), GroupError> {
         self.check(Read, Group(input.group()))?;
         let name = input.group().parse::<GroupName>();
         name.map(drop).map_err(|_| GroupError::InvalidName)
@@ -91,14 +91,14 @@ impl Client {
 
 fn check_contents(request: &TransactRequest) -> Result<(), TransactError> {
     let has_input = match &request.input {
-        Some(TransactInput::Commit { from, cursor, .. }) => {
+        Some(ConsumedInput::Commit { from, cursor, .. }) => {
             let goes_back = |(index, to): &(_, _)| from.position(*index).is_some_and(|at| at > *to);
             if from.topic() != cursor.topic() || cursor.positions().iter().any(goes_back) {
                 return Err(TransactError::CursorsOutOfOrder);
             }
             true
         }
-        Some(TransactInput::Ack { leases, .. }) => !leases.is_empty(),
+        Some(ConsumedInput::Ack { leases, .. }) => !leases.is_empty(),
         None => false,
     };
     match request.messages.len() {

@@ -72,7 +72,8 @@ impl Subscriber {
         !self.inbox.is_empty()
     }
 
-    /// Returns true if the subscriber has taken all messages that the live read has found.
+    /// Returns true if the subscriber has taken every message that the node has read from the topic. Corrections in the
+    /// inbox do not count.
     pub(super) fn is_current(&self) -> bool {
         self.lag.is_none() && self.inbox.len() == self.corrections
     }

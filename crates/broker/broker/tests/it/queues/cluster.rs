@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{
-    Broker, LeaseAnswer, LeaseError, LeaseRequest, QueueSettingsChange, TransactInput,
+    Broker, ConsumedInput, LeaseAnswer, LeaseError, LeaseRequest, QueueSettingsChange,
     TransactRequest, Verdict,
 };
 use model::{Mode, NodeId};
@@ -191,11 +191,11 @@ async fn begin_at_fallback(cluster: Cluster) {
         alone.answer(answer).await.unwrap(),
         [Err(LeaseError::Foreign)]
     );
-    let ack = TransactInput::Ack {
+    let ack = ConsumedInput::Ack {
         group: take.group.clone(),
         leases,
     };
-    let commit = TransactInput::Commit {
+    let commit = ConsumedInput::Commit {
         group: "g".to_owned(),
         from: Cursor::new(cursor.topic(), []),
         cursor,

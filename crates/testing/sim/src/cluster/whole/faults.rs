@@ -44,7 +44,7 @@ pub enum Fault {
     Bridge,
     /// Each machine reached only its two neighbours.
     Ring,
-    /// Links delayed, lost or duplicated datagrams.
+    /// The network delayed, lost or duplicated datagrams.
     BadLinks,
     /// A process started with a drifting monotonic clock.
     ClockDrift,

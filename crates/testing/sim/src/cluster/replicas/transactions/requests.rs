@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{GroupPollRequest, ReadStart, TransactInput, TransactMessage, TransactRequest};
+use broker::{ConsumedInput, GroupPollRequest, ReadStart, TransactMessage, TransactRequest};
 use model::PartitionIndex;
 
 use super::Workload;
@@ -85,7 +85,7 @@ impl Workload {
             let request = TransactRequest {
                 id: self.world.next_batch().to_string(),
                 messages: messages.collect(),
-                input: Some(TransactInput::Commit {
+                input: Some(ConsumedInput::Commit {
                     group,
                     from,
                     cursor: polled.cursor,
