@@ -274,6 +274,7 @@ impl Topic {
 
     pub fn delete(&self) {
         self.state.deleted.store(true, Ordering::SeqCst);
+        self.replicas().for_each(|replica| replica.abandon());
         self.waiters.notify_all();
     }
 

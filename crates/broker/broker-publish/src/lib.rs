@@ -375,12 +375,14 @@ impl PublishService {
         self.outcome(topic, partition, accepted, options).await
     }
 
-    /// If the topic was deleted, converts an error about a missing or leaderless partition into an unknown-topic error
-    /// with the topic's name.
+    /// If the topic was deleted, converts an error about its partitions into an unknown-topic error with the topic's name.
     fn or_unknown_topic(&self, error: PublishError, topic: &Topic) -> PublishError {
+        let is_deleted = || self.node.catalog().is_deleted(topic.id);
         match &error {
             PublishError::Topic(TopicError::Unknown(_)) => {}
-            PublishError::LeaderUnavailable(_) if self.node.catalog().is_deleted(topic.id) => {}
+            PublishError::LeaderUnavailable(_) if is_deleted() => {}
+            // The records of a gossip topic may outlive its id, in the topic that has taken its name.
+            PublishError::OutcomeUnknown(_) if topic.needs_leaders() && is_deleted() => {}
             _ => return error,
         }
         TopicError::Unknown(TopicRef::from(&topic.name)).into()

@@ -39,6 +39,8 @@ pub(super) struct AppendOutcomes {
     retries: SortedMap<(u64, Offset), Vec<oneshot::Sender<AppendOutcome>>>,
     /// Locally durable batches that are not committed yet, in offset order.
     waiting: VecDeque<PendingBatch>,
+    /// True once no follower will fetch from this replica again.
+    is_abandoned: bool,
 }
 
 /// The stored batch that a retry repeats.
@@ -166,8 +168,9 @@ impl Replica {
         });
 
         let due = self.synced(&mut outcomes, &header, size);
-        // Leadership moved during the write, so the new leader may have other records at these offsets.
-        let moved = (!outcomes.replica.leads()).then(|| Self::give_up(&mut outcomes, MOVED));
+        // If leadership moved during the write, the new leader may have other records at these offsets.
+        let can_commit = outcomes.replica.leads() && !outcomes.is_abandoned;
+        let moved = (!can_commit).then(|| Self::give_up(&mut outcomes, MOVED));
         drop(outcomes);
 
         // Acknowledge only now, so that a publisher that has its receipt can read the batch.
@@ -258,9 +261,12 @@ impl Replica {
         !self.outcomes.lock().waiting.is_empty()
     }
 
-    /// Fails all uncommitted batches at shutdown.
+    /// Fails all batches that wait for followers, now or after their local write. For a shutdown or a deleted topic.
     pub fn abandon(&self) {
-        let given_up = Self::give_up(&mut self.outcomes.lock(), &Outage::Stopping);
+        let mut outcomes = self.outcomes.lock();
+        outcomes.is_abandoned = true;
+        let given_up = Self::give_up(&mut outcomes, &Outage::Stopping);
+        drop(outcomes);
         given_up.send();
     }
 
@@ -399,6 +405,7 @@ impl AppendOutcomes {
             idle: IdleState::default(),
             unsynced: None,
             lost_from: None,
+            is_abandoned: false,
             retries: SortedMap::new(),
             waiting: VecDeque::new(),
         }

@@ -4,6 +4,7 @@ mod balance;
 mod bulk;
 mod classic_groups;
 mod damaged;
+mod deletion;
 mod deposed;
 mod disks;
 mod factor;
