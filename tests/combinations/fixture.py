@@ -178,10 +178,14 @@ class Fixture(ABC):
         self.table = Table()
         self.admin, self.with_id = AdminClient(kafka_settings(self.cluster)), None
 
-    def _note_fault(self) -> None:
-        self.era += 1
+    def _note_unverifiable_resends(self) -> None:
+        """A node that stores sessions stores a resent QoS 2 message again, unless all nodes confirm that its client was not there."""
         for message in self.writers.exact_device.unconfirmed.values():
             message.may_repeat |= self.model.had_local_sessions
+
+    def _note_fault(self) -> None:
+        self.era += 1
+        self._note_unverifiable_resends()
         for reader in self.readers.values():
             reader.has_seen_fault = True
             reader.is_member = False

@@ -61,6 +61,8 @@ class Run(Disks, Presence, Retries, Timestamps):
         for message in messages:
             message.may_repeat = bool(self.isolated) and self.has_missed_change
         self.model.note(self.writers.publish(door, node, messages))
+        if self.isolated or len(self._running()) < self._node_count():
+            self._note_unverifiable_resends()
 
     def publish_id(self, number: str) -> None:
         node, message = self.with_id = self._node(number), self.model.add(None, has_id=True)
