@@ -113,11 +113,17 @@ impl FromStr for History {
         let steps = words.map(|word| {
             let mut all = (0..HUBS).flat_map(Step::all);
             let step = all.find(|it| it.to_string() == word);
-            step.ok_or_else(|| format!("there is no step '{word}'"))
+            step.ok_or_else(|| unknown_step(word))
         });
         Ok(Self {
             mode,
             steps: steps.collect::<Result<_, _>>()?,
         })
     }
+}
+
+fn unknown_step(word: &str) -> String {
+    let steps = Step::all(0).map(|it| it.to_string().replace('0', "HUB"));
+    let steps = steps.join(", ");
+    format!("there is no step '{word}'; the steps are {steps}, where HUB is below {HUBS}")
 }
