@@ -123,20 +123,26 @@ impl Transactions {
         location.ok_or(unavailable(Outage::NoLeader))
     }
 
+    /// Handles a request that another node has forwarded. Its client may have abandoned it, and connected to this node.
+    pub(crate) async fn serve_forwarded(
+        &self,
+        index: PartitionIndex,
+        request: Request,
+    ) -> Result<Reply, TransactionError> {
+        let would_wait = || self.local_coordinator(index).now_or_never().is_none();
+        if !request.may_be_delayed() && would_wait() {
+            return Err(unavailable(self.why_not_running()));
+        }
+        self.serve(index, request).await
+    }
+
     /// Handles a request on this node, which is the coordinator.
     pub(crate) async fn serve(
         &self,
         index: PartitionIndex,
         request: Request,
     ) -> Result<Reply, TransactionError> {
-        let found = self.local_coordinator(index);
-        let coordinator = if request.may_be_delayed() {
-            found.await?
-        } else {
-            let at_once = found.now_or_never();
-            at_once.ok_or_else(|| unavailable(self.why_not_running()))??
-        };
-
+        let coordinator = self.local_coordinator(index).await?;
         let replied = timeout(REPLY_TIMEOUT, coordinator.call(request, &self.pauses)).await;
         let replied = replied.map_err(|_| unavailable(Outage::FollowersSilent))?;
         let replied = replied.ok_or_else(|| unavailable(self.why_not_running()))?;

@@ -145,7 +145,7 @@ impl RpcHandler for Transactions {
                     request,
                 } => {
                     TRANSACTIONS.check_leader(&self.node, coordinator)?;
-                    Response::Replied(self.serve(coordinator.index, request).await)
+                    Response::Replied(self.serve_forwarded(coordinator.index, request).await)
                 }
                 Request::CoordinatorFor {
                     user,
@@ -154,7 +154,8 @@ impl RpcHandler for Transactions {
                 } => {
                     TRANSACTIONS.check_leader(&self.node, coordinator)?;
                     let tenant = self.node.tenants.of(Some(&user));
-                    let served = on_behalf_of(tenant, self.serve(coordinator.index, request));
+                    let served =
+                        on_behalf_of(tenant, self.serve_forwarded(coordinator.index, request));
                     Response::Replied(served.await)
                 }
                 Request::Describe { coordinator, id } => {
