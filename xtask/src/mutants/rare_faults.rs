@@ -56,7 +56,7 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "late-write-is-acknowledged",
         file: "broker/broker-partitions/src/replica/outcome.rs",
-        find: "let moved = (!outcomes.replica.leads()).then(|| Self::give_up(&mut outcomes, MOVED));",
+        find: "let moved = (!can_commit).then(|| Self::give_up(&mut outcomes, MOVED));",
         replace: "let moved: Option<DueOutcomes> = None;",
         caught_by: &["L1", "L2"],
         why: "once a bug in Hark: the next leader had committed another record at that offset",

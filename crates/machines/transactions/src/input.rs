@@ -133,7 +133,7 @@ impl Request {
         )
     }
 
-    /// Returns false if the request must fail at once instead of waiting for its coordinator.
+    /// Returns false if the request must not be retried, or wait for a coordinator on another node.
     ///
     /// That applies to a producer's first `Init`. The producer may give up on it and send another. If the first one
     /// then took effect late, it would fence that same producer.
