@@ -263,6 +263,11 @@ impl Mqtt {
                 continue;
             }
 
+            // The leader may know of a deletion before this node does. The messages can be rerouted only once it knows too.
+            if let PublishError::Topic(TopicError::Unknown(_)) = error {
+                let _ = Box::pin(self.topics.refresh()).await;
+            }
+
             let refused = refusal(error.code(), &error);
             if refused.reason == RefusalReason::Unavailable {
                 if !prepare_retry(&error, &mut part) || !failover.wait(&self.node).await {

@@ -177,6 +177,22 @@ async fn publishes_that_are_under_way_do_not_revive_a_deleted_topic() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_publish_is_rerouted_if_only_the_leader_knows_of_the_deletion() {
+    let (hub, nodes) = Hub::of(2).await;
+    let created = nodes[0].create(claiming("t")).await;
+    until_applied(&nodes).await;
+    let leader = created.partitions[0].leader.unwrap();
+    let other = nodes.iter().find(|it| it.id != leader).unwrap();
+    hub.set_stale(other.id, true);
+    let deleted = nodes[usize::from(leader.0)].delete_topic(&created.name);
+    deleted.await.unwrap();
+
+    other.publish_mqtt(value(false)).await.unwrap();
+    assert!(hub.catalog().topic(&topic("mqtt")).is_some());
+    assert_eq!(hub.catalog().topic(&created.name), None);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_topic_with_the_name_of_a_companion_is_always_created_as_one() {
     let (hub, nodes) = Hub::of(1).await;
     let node = &nodes[0];
