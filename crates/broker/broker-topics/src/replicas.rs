@@ -233,13 +233,14 @@ impl Topics {
         restored.map_or(topic.created, |it| it.max(topic.created))
     }
 
-    /// Returns true if this node is to lead a newly created, empty replica of a partition that had earlier leaders.
+    /// Returns true if this node is to lead a newly created, empty replica of a partition that may have had records.
     fn leads_after_loss(&self, topic: &Topic, index: PartitionIndex) -> bool {
         let Some(agreed) = topic.partition(index).map(|partition| partition.agreed()) else {
             return false;
         };
-        let is_later = agreed.leader_epoch > LeaderEpoch(0);
-        is_later && agreed.leader == Some(self.node.id()) && !topic.name.is_internal()
+        agreed.is_led_by(self.node.id())
+            && !topic.name.is_internal()
+            && self.node.catalog().may_have_lost_records(&agreed)
     }
 
     fn open_replica(

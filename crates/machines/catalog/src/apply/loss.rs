@@ -9,6 +9,20 @@ use sorted::SortedSet;
 use crate::{Catalog, PartitionState, Refusal, Topic};
 
 impl Catalog {
+    /// Returns false if the partition's leader has every record that was ever acknowledged, even if its log is empty.
+    ///
+    /// The catalog does not record unclean elections, so true means only that the state could be the result of one.
+    pub fn may_have_lost_records(&self, state: &PartitionState) -> bool {
+        // An unclean election starts a leader epoch, and leaves the new leader alone in the ISR.
+        if state.leader_epoch == LeaderEpoch(0) || state.isr.len() > 1 {
+            return false;
+        }
+
+        // So can a failover, but it keeps the former leader among the replicas, and needs no lost disk.
+        let has_lost_disk = !self.removed.is_empty() || self.nodes.values().any(|it| it.disk > 0);
+        has_lost_disk || state.replicas.len() == 1
+    }
+
     /// Refuses if the node is the only in-sync replica of a partition, unless the loss is `accepted`.
     pub(super) fn check_loss(&self, id: NodeId, accepted: bool) -> Result<(), Refusal> {
         if accepted {

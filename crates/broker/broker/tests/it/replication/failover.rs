@@ -5,12 +5,13 @@ use std::time::Duration;
 use broker::{GroupPollRequest, PollRequest, ReadStart};
 use catalog::{Command, TopicSettings};
 use futures_util::future::join;
-use model::{Mode, NodeId, Timestamp, TopicId};
+use model::{Mode, NodeId, Offset, Timestamp, TopicId};
 use test_broker::eventually;
 use tokio::time::timeout;
 
 use super::{Replicas, TIMEOUT};
 use crate::calls::Calls as _;
+use crate::cluster::{Hub, until_applied};
 use crate::fixtures::{group_poll, poll, texts, three_replicas, topic};
 
 /// Longer than a test may take, so a call that waits for its own timeout fails the test.
@@ -112,4 +113,32 @@ async fn a_topic_that_was_placed_on_a_node_just_before_its_fence_fails_over() {
         states.all(|state| state.leader.is_some() && !state.isr.contains(&NodeId(2)))
     })
     .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_partition_that_fails_over_before_it_is_opened_starts_at_offset_zero() {
+    for replicas in [&[2, 0][..], &[2, 0, 1]] {
+        let (hub, nodes) = Hub::with_options(3, three_replicas()).await;
+        let name = topic("late");
+        let create = Command::PlaceTopic {
+            id: TopicId::from_bytes([7; 16]),
+            name: name.clone(),
+            places: vec![replicas.iter().copied().map(NodeId).collect()],
+            copies: Some(replicas.len() as u16),
+            mode: Mode::Leader,
+            settings: TopicSettings::default(),
+            created: Timestamp::default(),
+        };
+
+        // No task runs between these two steps, so the followers first see the topic with its second leader.
+        hub.agree(&create).unwrap();
+        hub.set_down(NodeId(2), true);
+        until_applied(&nodes[..2]).await;
+
+        let catalog = hub.catalog();
+        let leader = catalog.topic(&name).unwrap().partitions[0].leader.unwrap();
+        let described = nodes[usize::from(leader.0)].topic(&name).unwrap();
+        let held = described.partitions[0].held.unwrap();
+        assert_eq!(held.end, Offset::ZERO, "with the replicas {replicas:?}");
+    }
 }
