@@ -47,8 +47,7 @@ impl Topics {
         let edit = |topic: &ConfiguredTopic| {
             let mut configuration = topic.configuration.clone();
             configuration.is_compacted = true;
-            configuration.properties.remove(RETENTION_POLICY);
-            fill_in_defaults(&mut configuration.settings);
+            convert_to_companion(&mut configuration.settings, &mut configuration.properties);
             Ok(configuration)
         };
         let name = &companion.name;
@@ -165,6 +164,12 @@ impl Topics {
         }
         Ok(())
     }
+}
+
+/// Keeps an ordinary topic that becomes a companion from deleting retained messages, unless its own settings say so.
+pub(super) fn convert_to_companion(settings: &mut TopicSettings, properties: &mut Properties) {
+    properties.remove(RETENTION_POLICY);
+    fill_in_defaults(settings);
 }
 
 /// Sets the defaults of a companion. The node's topic defaults do not apply to it.

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use archive::contents::{SavedChainLink, SavedTopic};
 use broker_access::Permit;
-use broker_api::STAMP;
 use broker_api::error::{Outage, TopicError};
+use broker_api::{STAMP, TopicKind};
 use broker_partitions::topic::Topic;
 use broker_remote::version::VERSION_OF_STAMPS;
 use catalog::{
@@ -26,6 +26,7 @@ use model::{
 
 use super::Topics;
 use super::change::{refused, updating};
+use super::companion::convert_to_companion;
 use super::switch::later_than_all;
 
 impl Topics {
@@ -174,18 +175,26 @@ impl Topics {
             properties.insert(RESTORING_PROPERTY.into(), backup.into());
             let now = self.node.time().as_millis().to_string();
             properties.insert(RESTORED_PROPERTY.into(), now);
+
+            let mut settings = saved.settings.clone();
+            let becomes_companion = !saved.is_compacted && self.is_companion(&saved.name);
+            if becomes_companion {
+                TopicKind::of(true, saved.is_signed)?;
+                convert_to_companion(&mut settings, &mut properties);
+            }
+
             return Ok(Some(Command::DefineTopic(Box::new(TopicDefinition {
                 id: next,
                 name: saved.name.clone(),
                 places,
                 mode: Mode::Leader,
                 created: first.created,
-                settings: saved.settings.clone(),
+                settings,
                 replication: ReplicationSettings {
                     in_sync_min: None,
                     ..replication
                 },
-                is_compacted: saved.is_compacted,
+                is_compacted: saved.is_compacted || becomes_companion,
                 properties,
             }))));
         };

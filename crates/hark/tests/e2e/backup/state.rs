@@ -195,6 +195,21 @@ async fn claims_and_rules_for_mqtt_names_return() {
 }
 
 #[tokio::test]
+async fn a_topic_that_is_restored_under_the_name_of_a_companion_becomes_one() {
+    let (temp, node) = single(&[]).await;
+    let server = node.url();
+    let dir = temp.path().join("backup");
+    run(&server, "pub values 21 --key room/1").ok();
+    summary(&node, "backup", &dir, "");
+
+    summary(&node, "restore", &dir, "--topic values --as mqtt.retained");
+    run(&server, "topic config mqtt.retained --cleanup delete").fails(5, "always compacted");
+    let described = |topic| run(&server, &format!("topic describe {topic}")).ok();
+    assert!(described("mqtt.retained").contains("compact"));
+    assert!(!described("values").contains("compact"));
+}
+
+#[tokio::test]
 async fn a_run_keeps_the_delayed_messages_of_a_node_that_is_down() {
     let mut source = Cluster::form(3).await;
     let dir = source.path("backup");
