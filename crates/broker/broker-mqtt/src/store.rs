@@ -263,11 +263,6 @@ impl Mqtt {
                 continue;
             }
 
-            // The leader may know of a deletion before this node does. The messages can be rerouted only once it knows too.
-            if let PublishError::Topic(TopicError::Unknown(_)) = error {
-                let _ = Box::pin(self.topics.refresh()).await;
-            }
-
             let refused = refusal(error.code(), &error);
             if refused.reason == RefusalReason::Unavailable {
                 if !prepare_retry(&error, &mut part) || !failover.wait(&self.node).await {
@@ -277,6 +272,12 @@ impl Mqtt {
                     return Err(refused);
                 }
                 parts.push(part);
+            } else if let PublishError::Topic(TopicError::Unknown(_)) = error {
+                // The leader may know of a deletion before this node does, and rerouting needs the new catalog.
+                let _ = Box::pin(self.topics.refresh()).await;
+                for left in part {
+                    refuse(outcomes, left.index, refused.clone());
+                }
             } else if let [only] = part.as_slice() {
                 refuse(outcomes, only.index, refused);
             } else {

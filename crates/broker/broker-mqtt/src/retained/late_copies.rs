@@ -84,6 +84,10 @@ async fn until_arrived(
     awaited: Option<&Cursor>,
     deadline: Instant,
 ) {
+    if wanted.topic() != topic.id {
+        return;
+    }
+
     let awaited = awaited.filter(|it| it.topic() == topic.id);
     let is_on_its_way = |&(index, end): &(_, Offset)| {
         let stored = topic.replica(index).map(|it| it.end());
@@ -91,10 +95,7 @@ async fn until_arrived(
         stored.max(given_up).unwrap_or_default() < end
     };
 
-    while wanted.topic() == topic.id
-        && wanted.positions().iter().any(is_on_its_way)
-        && Instant::now() < deadline
-    {
+    while wanted.positions().iter().any(is_on_its_way) && Instant::now() < deadline {
         sleep(CHECK_INTERVAL).await;
     }
 }
