@@ -10,11 +10,14 @@ use sorted::SortedSet;
 
 use crate::{Args, failed};
 
-/// Runs all histories of `args.steps` steps, or every `args.every`-th.
+/// The number of histories between two progress reports.
+const PROGRESS_INTERVAL: usize = 500;
+
+/// Runs the histories of `args.steps` steps: every `args.every`-th, after the first `args.skip`.
 pub(crate) fn enumerate(args: &Args) -> Result<(), String> {
     let all = History::all(args.steps.unwrap_or(4)).into_iter();
-    let chosen = all.step_by(args.every).map(|it| (it, args.seed));
-    run_all(&Vec::from_iter(chosen))
+    let chosen = all.skip(args.skip).step_by(args.every);
+    run_all(&Vec::from_iter(chosen.map(|it| (it, args.seed))))
 }
 
 pub(crate) fn draw(args: &Args) -> Result<(), String> {
@@ -32,7 +35,9 @@ pub(crate) fn replay(history: &History, args: &Args) -> Result<(), String> {
 
 /// Runs each history with its seed, on all processors. Prints each failure at once, and continues.
 fn run_all(histories: &[(History, u64)]) -> Result<(), String> {
+    let count = histories.len();
     let next = AtomicUsize::new(0);
+    let finished = AtomicUsize::new(0);
     let failures = AtomicUsize::new(0);
     let reports = Mutex::new(SortedSet::new());
     let work = || {
@@ -45,6 +50,11 @@ fn run_all(histories: &[(History, u64)]) -> Result<(), String> {
                     println!("{report}");
                 }
             }
+
+            let finished = finished.fetch_add(1, Ordering::Relaxed) + 1;
+            if finished.is_multiple_of(PROGRESS_INTERVAL) {
+                println!("histories: {finished} of {count} have run");
+            }
         }
     };
     thread::scope(|scope| {
@@ -54,8 +64,7 @@ fn run_all(histories: &[(History, u64)]) -> Result<(), String> {
         }
     });
 
-    let count = histories.len();
-    if next.into_inner() < count {
+    if finished.into_inner() < count {
         return Err("no thread could be started".to_owned());
     }
     match failures.into_inner() {

@@ -13,7 +13,7 @@ use sim::crash::CrashRun;
 use sim::{Violation, chaos, crash, flip, offsets, rare_faults};
 
 const USAGE: &str =
-    "usage: sim [crash|flip|chaos|all|quick|pure|cluster|scripts|quick-cluster|replicas|quick-replicas|gossip|retries|new-topics|access|queues|scheduled|transactions|edge|mqtt|histories|long-histories|history TEXT|offsets|rare-faults] [--seed N] [--seeds COUNT] [--steps N] [--every N] [--op N] [--per-page N] [--trace]
+    "usage: sim [crash|flip|chaos|all|quick|pure|cluster|scripts|quick-cluster|replicas|quick-replicas|gossip|retries|new-topics|access|queues|scheduled|transactions|edge|mqtt|histories|long-histories|history TEXT|offsets|rare-faults] [--seed N] [--seeds COUNT] [--steps N] [--skip N] [--every N] [--op N] [--per-page N] [--trace]
 
 crash   cut the power at every disk operation of a trace, in four ways
 flip    flip bits in every file
@@ -42,7 +42,7 @@ transactions
 edge    brokers with a gossip topic and an edge node, COUNT seeds from N on
 mqtt    brokers with MQTT clients that change nodes, COUNT seeds from N on
 histories
-        all histories of a topic with --steps steps (4), or a sample with --every
+        all histories of a topic with --steps steps (4), or a part of them with --skip and --every
 long-histories
         random histories of a topic, COUNT seeds from N on
 history TEXT
@@ -63,6 +63,7 @@ struct Args {
     seed: u64,
     seeds: u64,
     steps: Option<usize>,
+    skip: usize,
     every: usize,
     history: Option<History>,
     op: Option<u64>,
@@ -128,6 +129,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<(String, Args)> {
         seed: 1,
         seeds: CHAOS_SEEDS,
         steps: None,
+        skip: 0,
         every: 1,
         history: None,
         op: None,
@@ -149,6 +151,7 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<(String, Args)> {
                 args.history = Some(history.inspect_err(|why| println!("{why}\n")).ok()?);
             }
             "--steps" => args.steps = Some(words.next()?.parse().ok()?),
+            "--skip" => args.skip = words.next()?.parse().ok()?,
             "--every" => args.every = words.next()?.parse().ok().filter(|it| *it > 0)?,
             "--op" => args.op = Some(words.next()?.parse().ok()?),
             "--per-page" => args.per_page = words.next()?.parse().ok()?,
