@@ -175,7 +175,10 @@ class Run(Disks, Presence, Retries, Timestamps):
             partition, offset, _ = records[len(records) // 2]
             before = TopicPartition(TOPIC, partition, offset + 1)
             kafka_request(lambda: self.admin.delete_records([before])[before].result())
-            for message in (self.model.messages[it.value] for it in records if it.partition == partition and it.offset <= offset):
+
+            # A message that is stored twice, such as a repeated will, stays if one of its records does.
+            remaining = {it.value for it in records if it.partition != partition or it.offset > offset}
+            for message in (self.model.messages[it.value] for it in records if it.value not in remaining):
                 # Records of a gossip period are deleted on one node only.
                 message.is_deleted, message.may_be_gone = not self.model.was_gossip, True
             self.model.has_deleted_records = True

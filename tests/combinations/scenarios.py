@@ -95,6 +95,8 @@ def attempt(world: World, history: History) -> Failed | None:
             run.execute(step)
         run.finish()
     except Failure as error:
+        # pytest prints failures only at the end of a run, which may be an hour away.
+        (directory / "failure.txt").write_text(f"{error}\n{text_of(history[:done])}\n")
         return Failed(history[:done], str(error), directory)
     finally:
         run.close()
