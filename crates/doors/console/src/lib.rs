@@ -1,6 +1,7 @@
 //! The web console: the files in `web/`, embedded in the program. `door-http` serves them under `/ui/`.
 //!
-//! `build.rs` joins the modules, so building Hark needs no Node.js. The pages use only the public HTTP API.
+//! `build.rs` bundles the JavaScript modules into one script, so building Hark needs no Node.js. The pages use only the
+//! public HTTP API.
 
 use std::sync::LazyLock;
 

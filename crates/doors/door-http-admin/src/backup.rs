@@ -21,7 +21,7 @@ pub(crate) async fn call(door: Door, request: Request) -> Reply {
         return Err(HttpError::new(ErrorCode::UnsupportedMediaType, message));
     }
     // Use the size limit for responses between nodes, not the lower limit for publishes. Otherwise a restore could
-    // refuse a batch or a queue that the backup was able to read.
+    // refuse a batch or a queue's state that the backup was able to read.
     let (call, _memory) =
         BodyReader::whole(body, coding, door.budget(), PEER_ANSWER_BYTES_MAX).await?;
     let answer = door.client().backup(call).await?;

@@ -1,5 +1,5 @@
-//! The routes for MQTT sessions and retained messages. Client ids and names may exceed the limit of a URL, so every route takes
-//! a body.
+//! The routes for MQTT sessions and retained messages. Client ids and MQTT names may be too long for a URL, so every
+//! operation has a POST route that takes its parameters in the body.
 
 use std::time::Duration;
 
@@ -226,7 +226,7 @@ fn session_filter(door: &Door, query: &MqttSessionQuery) -> Result<MqttSessionFi
     })
 }
 
-/// Describes a filter for the log of changes.
+/// Formats the conditions of a session filter for the audit log.
 fn conditions(filter: &MqttSessionFilter) -> String {
     let short = |text: &str| String::from_iter(text.chars().take(LOGGED_CHARS_MAX));
     let prefix = Some(&filter.prefix).filter(|it| !it.is_empty());

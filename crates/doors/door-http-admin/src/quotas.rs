@@ -1,4 +1,4 @@
-//! The routes for quotas, and for the use of a node's budgets.
+//! The routes for quotas, and for the usage of a node's budgets: the limited resources that all its users share.
 
 use std::cmp::Reverse;
 
@@ -16,7 +16,8 @@ use quota::{BudgetUsage, Quota, Quotas, Tenant, UNLIMITED};
 use serde::Deserialize;
 
 const USERS_MAX: usize = 100;
-/// The bytes that each counted object, such as a connection or a topic, adds to a user's memory when users are ranked.
+/// The weight of one counted object, such as a connection or a topic. The usage report ranks users by their memory plus
+/// this many bytes for each object.
 const OBJECT_BYTES: usize = 4096;
 
 #[derive(Debug, Deserialize)]

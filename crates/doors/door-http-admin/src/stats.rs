@@ -1,4 +1,4 @@
-//! The route for the counters and links of all nodes.
+//! The route for the counters of all nodes, and for the state of the connections between them.
 
 use std::borrow::Cow;
 
@@ -12,8 +12,8 @@ use crate::status::counters;
 
 pub(crate) async fn stats(door: Door, _: NoQuery) -> Reply {
     let monitor = door.client().describe_cluster()?;
-    // Read the clock before the calls. Nodes read their counters when the request arrives, so a later time would
-    // include the wait for a slow node and distort the rates.
+    // Read the clock before asking the nodes. They read their counters when the request arrives, so a later time would
+    // include the wait for a slow node, and distort the rates that clients compute from two responses.
     let time = door.client().now().as_millis();
     let stats = monitor.cluster_stats().await;
     let unavailable = stats.unavailable.into_iter();

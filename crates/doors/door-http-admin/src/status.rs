@@ -90,9 +90,11 @@ pub(crate) async fn healthz(_: NoQuery) -> Reply {
     })
 }
 
-/// `GET /readyz`: the readiness check. A node with a full disk still serves reads, so it is ready and reports the
-/// condition. A node that is not registered yet, cannot reach a majority or has a hung disk also serves reads, but may
-/// be stale, so it is not ready.
+/// `GET /readyz`: the readiness check.
+///
+/// A node with a full disk still serves reads, so it is ready and reports the condition. A node is not ready if its
+/// store has failed or its disk hangs. It is also not ready while it is not registered or cannot reach a majority,
+/// because its reads may be stale. Those two conditions do not apply to an edge node.
 pub(crate) async fn readyz(door: Door, Query(query): Query<ReadyQuery>) -> Reply {
     let status = door.client().readiness();
     match status.obstacle() {

@@ -1,4 +1,4 @@
-//! The parsers of request heads as a function of bytes, for the fuzz target.
+//! The entry point for the fuzz target: runs the parsers of request URIs and headers on arbitrary bytes.
 
 use axum::http::Uri;
 use door_http::input::read_query;

@@ -64,7 +64,7 @@ pub(crate) struct Binding {
     pub(crate) permission: i8,
 }
 
-/// A filter for bindings. `None` matches any text.
+/// A filter for bindings. A name, principal or host that is `None` matches every value.
 #[derive(Debug)]
 pub(crate) struct Filter {
     pub(crate) resource_type: i8,
@@ -110,8 +110,10 @@ impl Filter {
     }
 }
 
-/// Returns the bindings of a rule, each with its operation. Only a rule for `admin` has several bindings. A rule for
-/// MQTT names has none, so Kafka clients can neither see nor delete it.
+/// Returns the bindings of a rule, each with its operation.
+///
+/// Only a rule for Hark's operation `admin`, which Kafka lacks, has several bindings. A rule for MQTT names has none,
+/// so Kafka clients can neither see nor delete it.
 pub(crate) fn bindings(rule: &AclEntry) -> Vec<(Operation, Binding)> {
     let (resource_type, pattern) = match &rule.resource {
         Pattern::Cluster => (CLUSTER, CLUSTER_NAME),

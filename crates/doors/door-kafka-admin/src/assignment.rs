@@ -9,7 +9,8 @@ use kafka_protocol::ResponseError;
 use kafka_protocol::messages::BrokerId;
 use model::NodeId;
 
-/// Requires `replicas` distinct live nodes for each partition.
+/// Converts the broker ids of each partition to node ids. Fails unless each partition has exactly `replicas` distinct
+/// live nodes.
 pub(crate) fn parse<'a>(
     cx: &Context,
     partitions: impl Iterator<Item = &'a Vec<BrokerId>>,

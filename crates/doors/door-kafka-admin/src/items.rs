@@ -58,7 +58,8 @@ pub(crate) fn distinct<T, K: Hash + Eq>(
     kept
 }
 
-/// Parses the name of a topic that must already exist. In such requests, Kafka reports an invalid name as an unknown topic.
+/// Parses the name of a topic that must already exist. In such requests, Kafka reports an invalid name as an unknown
+/// topic.
 pub(crate) fn existing_name(name: &str) -> Result<TopicName, KafkaError> {
     match name.parse::<TopicName>() {
         Ok(_) => topic_name(name),

@@ -61,7 +61,8 @@ impl<'a> BodyReader<'a> {
         let limit = budget.limits().body_bytes_max;
         let (bytes, memory) = Self::whole(body, coding, budget, limit).await?;
         let pieces = (0..bytes.len()).step_by(PIECE_BYTES).map(move |at| {
-            // Keeps the reservation until the last chunk is consumed.
+            // The closure owns the reservation, so the decompressed body stays in the budget until the stream is
+            // dropped.
             let _memory = &memory;
             Ok::<_, Infallible>(bytes.slice(at..bytes.len().min(at + PIECE_BYTES)))
         });
@@ -104,8 +105,8 @@ impl<'a> BodyReader<'a> {
         self.body = Body::empty();
     }
 
-    /// Splits off the reservation for `bytes` bytes that the caller is about to process, and restarts the slow-upload
-    /// timer.
+    /// Splits off the reservation for `bytes` bytes that the caller is about to process. This counts as progress, so
+    /// for a while other clients cannot evict the rest of the upload as too slow.
     pub fn serve(&mut self, bytes: usize) -> Reservation {
         self.memory.serve(bytes)
     }

@@ -66,7 +66,8 @@ impl Connection {
         self.half_closed.notified().await;
     }
 
-    /// Marks the current request as a long poll, so that an HTTP/1 connection can be parked until the response is ready.
+    /// Marks the current request as a long poll. An HTTP/1 connection may then be parked: it frees hyper's buffers
+    /// until the response is ready.
     pub fn allow_parking(&self) {
         if self.phase() == Phase::Serving {
             self.enter(Phase::Waiting);

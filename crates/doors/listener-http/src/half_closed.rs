@@ -2,8 +2,8 @@
 //!
 //! Both cases look like the end of the input. Only a write reveals the difference, because a closed socket responds
 //! with a TCP reset. So if the response takes long, the client is sent `100 Continue`, which HTTP/1.1 clients must
-//! ignore (RFC 9110, section 15.2). Event streams send a heartbeat instead. This way an abandoned long poll frees its
-//! slot quickly.
+//! ignore (RFC 9110, section 15.2). Event streams send a heartbeat instead. This way an abandoned long poll soon stops
+//! counting against the connection limit.
 
 use std::io;
 use std::pin::Pin;
@@ -39,7 +39,8 @@ struct Probe {
 }
 
 impl HalfCloseDetector {
-    /// Fails once the client is known to have disconnected. Call it during a request, after flushing all output.
+    /// Returns an error once the client is known to have disconnected. Call it during a request, after flushing all
+    /// output.
     pub(crate) fn poll_gone(
         &mut self,
         cx: &mut Context<'_>,

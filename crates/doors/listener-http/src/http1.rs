@@ -47,8 +47,8 @@ pub(crate) async fn serve(
     }
 }
 
-/// Boxes the future of [`run_hyper`], so that a parked connection does not retain that future's memory, and so that
-/// only this crate compiles it.
+/// Boxes the future of [`run_hyper`], so that its memory is freed while the connection is parked (see `parking.rs`).
+/// Boxing also keeps other crates from compiling the future again.
 fn start_hyper<'a>(
     socket: Box<Socket>,
     exchange: &'a Arc<RequestState>,
@@ -58,7 +58,8 @@ fn start_hyper<'a>(
     Box::pin(run_hyper(socket, exchange, handler, reuse))
 }
 
-/// Serves requests until the connection ends. Returns the socket if it is parked instead.
+/// Serves requests until the connection ends, and then returns `None`. Returns the socket if hyper is dropped earlier:
+/// to park the connection, or because the listener closes between two requests.
 async fn run_hyper(
     socket: Box<Socket>,
     exchange: &Arc<RequestState>,
@@ -116,7 +117,7 @@ fn builder(keeps_alive: bool) -> Builder {
         .max_header_size(HTTP_HEAD_BYTES_MAX)
         // Respond to clients that only closed their sending side. `half_closed` detects real disconnects.
         .half_close(true)
-        // `Socket` enforces this timeout itself, because it knows the connection's phase.
+        // `Socket` enforces the header timeout itself, because it knows the connection's phase.
         .header_read_timeout(None);
     builder
 }

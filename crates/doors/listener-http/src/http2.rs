@@ -1,4 +1,5 @@
-//! HTTP/2 on one connection. Its task reads a bounded number of frames per turn; each request gets its own task.
+//! HTTP/2 on one connection. The connection's task works in turns: it reads a bounded number of frames, handles them,
+//! and yields. Each request gets its own task.
 //!
 //! The `h2` library is driven directly: see `docs/decisions/2026-12-26-http2.md`.
 
@@ -46,7 +47,8 @@ const GOAWAY_TIMEOUT: Duration = Duration::from_secs(1);
 /// up if the client does not read.
 const STREAM_ERRORS_MAX: usize = 16_384;
 
-/// Boxed here, so that the crates that accept connections do not compile this code again.
+/// Serves an HTTP/2 connection until it ends. The future is boxed, so that the crates that accept connections do not
+/// compile it again.
 pub(crate) fn serve(
     socket: Box<Socket>,
     handler: Arc<dyn Handler>,
@@ -130,8 +132,8 @@ fn builder(limits: &Limits) -> Builder {
         // another.
         .initial_connection_window_size(window.saturating_mul(HTTP2_STREAMS_MAX))
         .max_local_error_reset_streams(Some(STREAM_ERRORS_MAX))
-        // Effectively disable two flood limits of `h2`. That is safe, because the queues that they guard are emptied
-        // every `FRAMES_PER_TURN` frames.
+        // Effectively disable two flood limits of `h2`. That is safe, because `Server::poll_turn` empties the queues
+        // that they guard after at most `FRAMES_PER_TURN` frames.
         .max_pending_accept_reset_streams(4 * FRAMES_PER_TURN)
         .data_frame_budget(usize::MAX);
     builder
@@ -193,7 +195,7 @@ impl Server<'_> {
     fn poll_turn(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), h2::Error>> {
         self.meter.begin_turn();
         // Use a no-op waker, so that the uploads do not wake this task for data that it is about to drain anyway.
-        // Otherwise each frame would cost a second turn.
+        // Otherwise each DATA frame would cause another, needless call of this function.
         let mut no_waker = Context::from_waker(Waker::noop());
         self.poll_uploads(&mut no_waker);
         while let Poll::Ready(accepted) = self.h2.poll_accept(cx) {

@@ -36,8 +36,8 @@ pub(crate) struct RequestState(Mutex<State>);
 #[derive(Default)]
 struct State {
     request: Option<InFlightRequest>,
-    /// True if the last request was parked. The connection is then also parked while it is idle, because thousands of
-    /// polls can complete at once.
+    /// True if the last request was parked. The connection is then parked again when it becomes idle. Otherwise
+    /// thousands of long polls that complete at once would all keep their new hyper buffers.
     parks_when_idle: bool,
     has_served: bool,
 }
@@ -104,7 +104,8 @@ impl RequestState {
         is_quiet && connection.is_flushed() && self.0.lock().has_served
     }
 
-    /// Waits until the response is ready or the next request begins. Returns `None` if the connection has ended.
+    /// Waits, without a hyper connection, until the response is ready or the next request begins. Returns `None` if the
+    /// connection has ended.
     pub(crate) async fn parked(&self, socket: &mut Socket) -> Option<()> {
         let placeholder = self.0.lock().request.as_ref().and_then(|it| it.placeholder);
         self.0.lock().parks_when_idle = placeholder == Some(KEEP_ALIVE_HEAD);

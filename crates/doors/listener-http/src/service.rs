@@ -18,7 +18,8 @@ use crate::{Handler, Protocol, http1, http2};
 
 /// Maximum lifetime of a connection that serves a single request.
 const SINGLE_REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-/// The time within which a connection that exceeds the connection limit must start its health check request.
+/// The time that a connection beyond the connection limit has to begin a health check request. After that it is
+/// refused.
 const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 /// The number of bytes of a refused request that are read, so that the client receives the refusal instead of a TCP
 /// reset.

@@ -30,7 +30,8 @@ pub(crate) struct Socket {
 }
 
 impl Socket {
-    /// Boxes the socket, because each nested future that takes it by value would otherwise reserve its full size.
+    /// Creates a socket. It is boxed, because each nested future that takes it by value would otherwise reserve its
+    /// full size.
     pub(crate) fn new(stream: Stream, connection: listener::Connection) -> Box<Self> {
         let mut read_timer = Timer::default();
         let timeout = connection.listener.limits().header_timeout;
@@ -169,8 +170,11 @@ impl AsyncWrite for Socket {
         true
     }
 
-    /// Flushes the output, and starts the idle timeout. The timeout must start here, because after a response hyper
-    /// does not read again until the socket is readable.
+    /// Flushes the output. Then, depending on the phase, it shuts the socket down, checks the idle timeout, or checks
+    /// whether the client has disconnected.
+    ///
+    /// The idle timeout must start here, because after a response hyper does not read again until the socket is
+    /// readable.
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
         this.sync_read_timer();

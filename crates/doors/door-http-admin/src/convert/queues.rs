@@ -29,8 +29,8 @@ pub(crate) fn settings_change(
     })
 }
 
-/// Converts a listed message into two parts: the message without its record, and a copy of the record. The record is
-/// copied so that the buffer of the whole read can be freed.
+/// Splits a listed message into its JSON form without the record, and a copy of the record, shortened if `truncate` is
+/// set. Copying lets the buffer of the whole read be freed.
 pub(crate) fn queue_message(
     message: QueueMessage,
     truncate: Option<usize>,

@@ -101,7 +101,8 @@ pub(crate) fn topic_answer(topic: &TopicDescription, client: &Client) -> TopicAn
     }
 }
 
-/// Converts a topic with its totals and publishers, which must have been collected from the other nodes.
+/// Converts a topic with its totals and publishers. `topic` must come from `Client::topic_detailed`, which collects
+/// them from the other nodes.
 pub(crate) fn topic_details(topic: &TopicDescription, client: &Client) -> TopicAnswer {
     let predecessors = topic.predecessors.iter().map(|it| PredecessorAnswer {
         id: it.id.to_string(),

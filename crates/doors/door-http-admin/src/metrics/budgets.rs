@@ -1,4 +1,4 @@
-//! The budgets that this node's users share.
+//! Metrics of this node's budgets: the limited resources, such as connections, that all its users share.
 
 use quota::BudgetUsage;
 

@@ -72,7 +72,7 @@ pub(super) fn write(page: &mut Page, monitor: &ClusterMonitor) {
 
 fn disks(page: &mut Page, monitor: &ClusterMonitor, overview: &ClusterOverview) {
     // In a large cluster each node exports only its own disk metrics, to limit the number of series. Edge nodes are the
-    // exception: they are rarely scraped themselves, so the hubs export their disk metrics.
+    // exception: they are often offline and rarely scraped, so the other nodes always export their disk metrics.
     let is_small = overview
         .nodes
         .iter()

@@ -1,4 +1,5 @@
-//! The lag and the members of consumer groups. A node exports only the groups that it coordinates, so each appears once.
+//! The lag and the members of consumer groups. A node exports only the groups that it coordinates, so each appears
+//! once.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -88,7 +89,8 @@ impl LagSnapshot {
     }
 
     fn of(groups: &[GroupDescription]) -> Self {
-        // Sum the lags: after a mode switch, a group can lag on the same partition index of the old and new topic.
+        // A change of mode replaces a topic with a successor of the same name. A group can lag in the same partition of
+        // both, so sum the lags into one series.
         let mut lags: SortedMap<_, u64> = SortedMap::new();
         for group in groups {
             for position in group.commits.iter().chain(&group.uncommitted) {

@@ -141,8 +141,10 @@ impl Row {
         self.backlog == Some(0) && self.queue.open.leased == 0
     }
 
-    /// Returns the age of the queue's oldest open message, or 0 if the queue is drained. Returns `None` if the queue may have
-    /// messages, but none is open yet.
+    /// Returns the age of the oldest open message that has not failed, or 0 if the queue is drained.
+    ///
+    /// A message is open once the queue has read it from its topic. Returns `None` if the queue may have a backlog, but
+    /// has not read any of it yet.
     fn age_seconds(&self, now: Timestamp) -> Option<u64> {
         let Some(oldest) = self.queue.oldest else {
             return self.is_drained().then_some(0);

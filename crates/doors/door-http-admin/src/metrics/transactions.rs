@@ -9,8 +9,8 @@ use sorted::Order as _;
 
 use super::page::Page;
 
-/// The minimum age at which a transaction gets a series of its own. The ids of younger transactions may change with
-/// every scrape.
+/// The minimum age at which a transaction gets a series of its own, labelled with its id. Younger transactions come and
+/// go between scrapes, and would keep creating new series.
 const NAMED_AGE_MIN: Duration = Duration::from_secs(2);
 const NAMED_MAX: usize = 20;
 

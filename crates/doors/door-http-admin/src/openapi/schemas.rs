@@ -81,7 +81,8 @@ fn required(schema: &Value) -> &[Value] {
     schema["required"].as_array().map_or(&[], Vec::as_slice)
 }
 
-/// Rewrites a derived schema into the form from which the released clients were generated.
+/// Rewrites a schema that `schemars` derived into the form of the published OpenAPI document, so that clients generated
+/// from the document keep their types.
 fn normalize(schema: &mut Schema) {
     // Formats such as `uint32` are not standard, and would change the integer types of generated clients.
     if schema.get("format").is_some_and(|it| it != "password") {

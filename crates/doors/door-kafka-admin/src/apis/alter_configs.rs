@@ -1,6 +1,7 @@
 //! AlterConfigs, versions 0 to 2.
 //!
-//! - A request that leaves out `hark.mode` or `hark.retention.policy` resets the other settings, but keeps these.
+//! - As in Kafka, the settings that a request leaves out are reset. Hark's own settings are the exception: `hark.mode`,
+//!   `hark.retention.policy` and `hark.key.order` keep their values.
 //! - The settings of brokers are read-only.
 
 use door_kafka::error::status;

@@ -1,9 +1,11 @@
 //! AlterShareGroupOffsets, version 0.
 //!
-//! - An offset outside a partition becomes its first offset or its end.
-//! - A group is not empty while a worker of another door has a lease in the topic, or waits for one.
-//! - A queue that no share group has created also needs `Alter` on the group.
-//! - Topics change one after the other, so an error of the group may leave the earlier ones changed.
+//! - An offset outside a partition is clamped to the partition's first offset or its end.
+//! - The group must be empty. A worker that uses another door counts as a member while it has a lease in the topic, or
+//!   waits for one.
+//! - If the group is a queue that was not created as a share group, the client also needs `Alter` on the group.
+//! - Topics are changed one after the other. So a response with an error for the whole group may leave earlier topics
+//!   changed.
 
 use broker::{Operation, Resource, TopicRoute};
 use door_kafka::convert::uuid;

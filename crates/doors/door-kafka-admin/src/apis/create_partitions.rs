@@ -1,7 +1,7 @@
 //! CreatePartitions, versions 0 to 3.
 //!
 //! - A gossip topic cannot grow: it has one partition for each node.
-//! - The response follows once this node has the partitions, whatever the request's timeout.
+//! - The response is sent once this node knows the new partitions. The request's timeout is ignored.
 
 use broker::ChangeMode;
 use door_kafka::error::{KafkaError, status};

@@ -1,9 +1,9 @@
 //! CreateTopics, versions 2 to 7.
 //!
 //! - The names of Hark's and Kafka's internal topics are refused.
-//! - The response follows once this node has the topics, whatever the request's timeout.
-//! - `hark.mode=gossip` creates a gossip topic. So does a request without a partition count on a node whose default mode
-//!   is gossip.
+//! - The response is sent once this node knows the new topics. The request's timeout is ignored.
+//! - `hark.mode=gossip` creates a gossip topic. A request with no `hark.mode`, partition count or replica assignment
+//!   gets the node's default mode, which may be gossip.
 
 use broker::{
     ChangeMode, ConfiguredTopic, Operation, Resource, TopicConfiguration, TopicDefinition,
@@ -26,7 +26,8 @@ use crate::configs::topic::{Overrides, SettingChange, entries};
 use crate::items::{ItemSequence, distinct, intent};
 
 const FIRST_VERSION_WITH_CONFIGS: i16 = 5;
-/// Kafka's limit for the partitions of one request, which also bounds the settings in its response.
+/// The maximum number of topics in one request. Kafka has the same limit for partitions. It also bounds the size of the
+/// response, which lists the settings of each topic.
 const TOPICS_MAX: usize = 10_000;
 
 pub(super) async fn handle(cx: &Context, request: CreateTopicsRequest) -> CreateTopicsResponse {
@@ -94,7 +95,7 @@ async fn create(
     Ok((name, cx.client().define_topic(definition, intent).await?))
 }
 
-/// Returns the replicas by partition number.
+/// Returns the replicas of each partition, in partition order. The list is empty if the request has no assignment.
 fn parse_assignment(
     cx: &Context,
     topic: &CreatableTopic,

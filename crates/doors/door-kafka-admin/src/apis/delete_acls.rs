@@ -1,7 +1,7 @@
 //! DeleteAcls, versions 1 to 3.
 //!
-//! A rule for `admin` appears as several bindings. If only some of them are deleted, each remaining binding becomes a
-//! separate rule.
+//! A rule for Hark's operation `admin` appears as several bindings, one for each Kafka operation that it covers. If
+//! only some of them are deleted, each remaining binding becomes a separate rule.
 
 use std::collections::HashMap;
 

@@ -18,7 +18,7 @@ pub(super) async fn handle(cx: &Context, request: DeleteGroupsRequest) -> Delete
 async fn delete(cx: &Context, id: GroupId) -> DeletableGroupResult {
     let error = cx.client().delete_group(&id).await.err();
     let code = error.map_or(0, |error| match group_code(&error) {
-        // No group has an invalid name.
+        // A group with an invalid name cannot exist, so report it as not found.
         ResponseError::InvalidGroupId => ResponseError::GroupIdNotFound.code(),
         code => code.code(),
     });

@@ -1,7 +1,7 @@
 //! DeleteRecords, versions 0 to 2.
 //!
 //! - Any node accepts the request, and forwards it to the leaders.
-//! - A gossip topic is refused with `POLICY_VIOLATION`, like one whose cleanup policy lacks `delete`.
+//! - A gossip topic is refused with `POLICY_VIOLATION`, as is a topic whose cleanup policy lacks `delete`.
 
 use broker::TrimError;
 use door_kafka::error::KafkaError;

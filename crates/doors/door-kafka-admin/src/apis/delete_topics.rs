@@ -1,6 +1,6 @@
 //! DeleteTopics, versions 1 to 6.
 //!
-//! - The response follows once this node has deleted the topics, whatever the request's timeout.
+//! - The response is sent once this node has deleted the topics. The request's timeout is ignored.
 //! - The right to delete is needed on the topic. A rule for the cluster does not grant it.
 
 use door_kafka::convert::{kafka_name, topic_id, uuid};
@@ -42,7 +42,7 @@ async fn delete(cx: &Context, row: &mut DeletableTopicResult) -> Result<(), Kafk
     let route = match (&row.name, row.topic_id.is_nil()) {
         (Some(name), true) => client.route(&existing_name(name)?)?,
         (None, false) => {
-            // The broker's message would reveal the topic's name.
+            // Replace the message of the authorization error, because it would reveal the topic's name.
             let hidden = |error| {
                 KafkaError::new(
                     KafkaError::from(error).code,

@@ -43,7 +43,7 @@ async fn describe(cx: &Context, id: GroupId, with_operations: bool) -> Described
     group.with_group_id(GroupId(text(&id)))
 }
 
-/// As in Kafka, only a stable group shows its protocol, subscriptions and assignments.
+/// Converts a group. As in Kafka, only a stable group shows its protocol, subscriptions and assignments.
 fn described(group: Description) -> DescribedGroup {
     let is_stable = group.state == StateName::Stable;
     let protocol = group.protocol.filter(|_| is_stable).unwrap_or_default();

@@ -1,5 +1,7 @@
-//! DescribeProducers, version 0. Any node responds for any partition. A partition that the request names several times
-//! appears once in the response. Hark has no coordinator epochs.
+//! DescribeProducers, version 0.
+//!
+//! Any node responds for any partition. A partition that the request names several times appears once in the response.
+//! Hark has no coordinator epochs, so that field is always -1.
 
 use broker::ActiveProducer;
 use door_kafka::convert::topic_name;

@@ -1,4 +1,5 @@
-//! DescribeTopicPartitions, version 0: the topics of `Metadata`, in pages. There are no eligible leader replicas.
+//! DescribeTopicPartitions, version 0: the same topics as in `Metadata`, in pages. Hark has no eligible leader replicas
+//! (KIP-966), so those lists are always empty.
 
 use std::ops::Range;
 

@@ -1,6 +1,6 @@
 //! ElectLeaders, versions 0 to 2.
 //!
-//! - A preferred election first commits the batches in flight, so it fails none of them.
+//! - In a preferred election the old leader first commits the batches in flight, so no produce request for them fails.
 //! - An unclean election never takes place: only `hark node remove --lose-partitions` gives up records.
 
 use broker::{Operation, PartitionRoute, Resource, TopicRoute};
@@ -25,7 +25,7 @@ pub(super) async fn handle(cx: &Context, request: ElectLeadersRequest) -> ElectL
         .check(Operation::Alter, Resource::Cluster)
         .map_err(|it| KafkaError::from(it).denied_as(ResponseError::ClusterAuthorizationFailed));
 
-    // If the request lists no partitions, it applies to all of them, and the response omits those that need no
+    // If the list of topics is null, the request applies to all partitions, and the response omits those that need no
     // election.
     let topics: Vec<_> = match request.topic_partitions {
         Some(topics) => topics
@@ -124,7 +124,8 @@ async fn elect(
     Ok(indexes.iter().map(outcome).collect())
 }
 
-/// Returns the partitions that an election of this type would change, in ascending order.
+/// Returns the partitions that need an election, in ascending order: for a preferred election those that their first
+/// replica does not lead, and otherwise those without a leader.
 fn in_need(route: &TopicRoute, is_preferred: bool) -> Vec<i32> {
     let needs = |it: &PartitionRoute| {
         if is_preferred {

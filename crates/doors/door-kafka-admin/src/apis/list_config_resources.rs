@@ -1,5 +1,5 @@
-//! ListConfigResources, version 1. It lists the brokers, and the topics and groups that the client may describe. Hark has no
-//! loggers or client metrics.
+//! ListConfigResources, version 1. It lists the brokers, and the topics and groups that the client may describe. Hark
+//! has no loggers or client metrics.
 
 use broker::{ListKind, Operation, Resource};
 use door_kafka::brokers::brokers;

@@ -92,8 +92,8 @@ pub(crate) async fn entries(cx: &Context, group: &str) -> Result<Vec<Entry>, Kaf
         .collect())
 }
 
-/// Changes a group's settings. If `resets` is true, the Kafka settings that the edits do not name are reset to their
-/// defaults.
+/// Changes a group's settings. If `resets` is true, the settings that the edits do not name are reset to their
+/// defaults, except `hark.key.order`.
 pub(super) async fn alter(
     cx: &Context,
     group: &str,
@@ -133,8 +133,8 @@ pub(super) async fn alter(
         ));
     }
 
-    // A group has either share group settings or consumer group settings, never both. So if it accepts a setting of one
-    // kind, there are no settings of the other kind to delete.
+    // A group has either share group settings or consumer group settings, never both. So a request that sets a value of
+    // one kind can skip its deletions of the other kind.
     let is_dry_run = intent == ChangeMode::Validate;
     let changes_sharing = is_dry_run || !sets_timings && !sharing.texts.is_empty();
     if changes_sharing {
@@ -172,7 +172,8 @@ fn timing_refusal(error: ClassicError) -> KafkaError {
     }
 }
 
-/// Returns the entry of one setting. For a setting that other doors can change too, it shows the queue's current value.
+/// Returns the entry of one setting. A share group is a queue, which other doors can configure too. So for a setting
+/// that the queue also has, the entry shows the queue's current value.
 fn entry(
     setting: &Setting,
     ShareSettings { queue, sharing }: &ShareSettings,
@@ -220,7 +221,7 @@ fn entry(
     }
 }
 
-/// Adds a value to a change. `None` restores the default.
+/// Validates `text` as the new value of a setting, and records it in the `GroupChange`. `None` restores the default.
 fn apply(
     GroupChange {
         sharing: change,
@@ -317,8 +318,8 @@ fn parse_duration(text: &str) -> Option<Duration> {
     Duration::try_from_secs_f64(seconds).ok()
 }
 
-/// Converts a group error. An unavailable coordinator is reported with the same code as an unavailable catalog, because
-/// clients do not retry coordinator errors in these APIs.
+/// Converts a group error. An unavailable coordinator is reported as `LEADER_NOT_AVAILABLE`, like an unavailable
+/// catalog, because clients do not retry coordinator errors in the config APIs.
 fn refusal(error: GroupError) -> KafkaError {
     let code = match error.code() {
         ErrorCode::NotAuthenticated | ErrorCode::NotAuthorized => {

@@ -24,8 +24,8 @@ const CODECS: &[&str] = &["uncompressed", "zstd", "lz4", "snappy", "gzip", "prod
 pub(super) struct Setting {
     pub(super) name: &'static str,
     pub(super) kind: ValueType,
-    /// The built-in default. It is empty if the default depends on the node or the topic. It is `None` if the setting
-    /// is listed only after it has been set.
+    /// The built-in default, or `None` for a setting that is listed only after it has been set. If the default depends
+    /// on the node or the topic, the text is empty and `topic::default_of` computes it.
     pub(super) default: Option<&'static str>,
     /// The broker setting that holds the default in Kafka.
     pub(super) synonym: Option<&'static str>,

@@ -235,8 +235,8 @@ impl Overrides {
     }
 }
 
-/// Returns the cleanup policy that is in effect. Uses the client's `stored` text if that still describes the policy
-/// correctly. `None` stands for the default policy.
+/// Returns the `cleanup.policy` to show, or `None` for the default. Prefers the text that the client set (`stored`),
+/// unless it no longer matches `is_compacted` and `deletes`.
 fn policy(stored: Option<String>, is_compacted: bool, deletes: bool) -> Option<String> {
     let holds =
         |it: &String| (it.contains("compact"), it.contains("delete")) == (is_compacted, deletes);

@@ -57,7 +57,7 @@ impl ValueType {
         }
     }
 
-    /// Describes the allowed values, to continue "must be".
+    /// Describes the allowed values, for an error message of the form "NAME must be ...".
     pub(super) fn expectation(self) -> String {
         match self {
             Self::Boolean => "true or false".to_owned(),

@@ -1,6 +1,8 @@
 //! Filters a client's frames (RFC 9113, section 4.1) before `h2` reads them, to work around two behaviours of `h2` that
-//! cannot be configured. It drops empty DATA frames, because `h2` closes the connection after 100 of them. It also
-//! repairs an invalid `:authority`.
+//! cannot be configured.
+//!
+//! The filter drops empty DATA frames without flags, because `h2` closes the connection after 100 of them. It also
+//! repairs an invalid `:authority`, for which `h2` would reset the stream.
 
 use bytes::{Buf as _, BufMut, BytesMut};
 

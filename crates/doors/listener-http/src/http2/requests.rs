@@ -1,4 +1,7 @@
 //! Counts the requests of a connection, and prevents streaming calls from using all its HTTP/2 streams.
+//!
+//! A streaming call, such as a subscription, may stay open indefinitely. It must hold one of the connection's
+//! `HTTP2_STREAMING_CALLS_MAX` slots.
 
 use std::pin::pin;
 use std::sync::{Arc, OnceLock};
@@ -36,7 +39,8 @@ pub(super) struct RequestGuard {
     slot: OnceLock<OwnedSemaphorePermit>,
 }
 
-/// An extension of every HTTP/2 request. A door acquires it before it starts a call that may stay open indefinitely.
+/// A request extension that every HTTP/2 request carries. A door calls [`Self::acquire`] on it before it starts a call
+/// that may stay open indefinitely.
 ///
 /// The slots are limited because gRPC clients silently queue calls beyond the HTTP/2 stream limit. If subscriptions
 /// held all streams, those queued calls would never start.

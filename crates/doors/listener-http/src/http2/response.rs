@@ -30,7 +30,8 @@ const CONNECTION_HEADERS: [&str; 5] = [
     "upgrade",
 ];
 
-/// An extension of an HTTP/2 response: the future that produces its body. It runs in the response's own task.
+/// A response extension with the future that produces the body of an HTTP/2 response. The future runs in the task that
+/// sends the response.
 ///
 /// The producer is polled before each poll of the body, so the body needs no waker. The producer also runs while the
 /// client is not reading. It must complete once the body is dropped.
@@ -41,7 +42,8 @@ pub struct BodyProducer(Arc<Mutex<Option<BoxFuture<'static, ()>>>>);
 pub(super) struct Chunk {
     bytes: Bytes,
     _guard: Arc<RequestGuard>,
-    /// Counts the unwritten chunks of one response.
+    /// Shared by the chunks of one response. Its reference count tells `send_body` whether any chunk is still
+    /// unwritten.
     _unwritten: Arc<()>,
 }
 

@@ -47,12 +47,14 @@ impl TrafficMeter {
         self.activity.load(Relaxed)
     }
 
-    /// Marks the client as one that keeps reading its socket even while its application is not consuming, as gRPC libraries do.
+    /// Marks the client as one that keeps reading its socket even while its application is not consuming, as gRPC
+    /// libraries do.
     pub(super) fn expect_prompt_reads(&self) {
         self.reads_promptly.store(true, Relaxed);
     }
 
-    /// Returns the bytes sent so far, or 0 for a client that reads promptly and so has no backlog.
+    /// Returns the number of bytes sent so far. Unread bytes delay a ping, so they extend its timeout. Returns 0 after
+    /// [`Self::expect_prompt_reads`], because such a client leaves no bytes unread.
     pub(super) fn sent_to_slow_reader(&self) -> u64 {
         if self.reads_promptly.load(Relaxed) {
             0

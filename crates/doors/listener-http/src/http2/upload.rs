@@ -22,8 +22,10 @@ use tokio::time::Instant;
 use super::requests::RequestGuard;
 
 /// The receiving side of a request body. This future completes when the door has dropped the body and the client has
-/// finished sending. After the door has dropped the body, the future discards incoming data for a while instead of
-/// resetting the stream, because some clients lose the response after a reset.
+/// finished sending.
+///
+/// After the door has dropped the body, the future discards incoming data for about `LINGER` before it gives up. It
+/// does not reset the stream at once, because some clients lose the response after a reset.
 pub(super) struct Upload {
     stream: RecvStream,
     queue: Arc<Mutex<Queue>>,

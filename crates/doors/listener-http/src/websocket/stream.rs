@@ -59,7 +59,7 @@ impl BinaryStream {
         if self.ahead.is_empty() {
             return Pin::new(&mut self.stream).poll_read(cx, buf);
         }
-        // Splitting off all bytes frees their memory.
+        // Once `split_to` has taken the last byte, `ahead` no longer refers to the buffer, which frees it.
         buf.put_slice(&self.ahead.split_to(self.ahead.len().min(buf.remaining())));
         Poll::Ready(Ok(()))
     }
