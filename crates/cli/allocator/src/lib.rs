@@ -10,16 +10,20 @@ use std::process::Command;
 use memory::{LimitSource, MemoryLimit};
 use system::os::NATIVE;
 
-/// Publishing a small message makes dozens of small allocations across threads. The allocator has its own crate because
-/// `hark` and `serve` are not optimised.
+/// The global allocator. Its speed matters, because publishing a small message makes dozens of small allocations across
+/// threads.
+///
+/// It is declared in this crate because the crates `hark` and `serve` are compiled without optimisation.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 const ARENA_MAX: &str = "MALLOC_ARENA_MAX";
-/// Prevents an exec loop when the dynamic linker removes [`ARENA_MAX`], as it does for a program with file
-/// capabilities.
+/// The variable that marks a restarted process. It prevents an exec loop if the dynamic linker removes [`ARENA_MAX`]
+/// from the environment, as it does for a program with file capabilities.
 const RESTARTED: &str = "_HARK_RESTARTED";
-/// The memory limit at or above which the process does not restart itself to limit glibc's `malloc` arenas.
+/// The memory limit at or above which [`limit_malloc_arenas`] does not restart the process.
+///
+/// Under `ulimit -v` the process restarts at any limit, because that limit also counts the unused part of each arena.
 const AMPLE_BYTES: u64 = 4 << 30;
 
 /// Sets whether new memory may use transparent huge pages. A node runs without them, because a single live byte keeps a

@@ -1,11 +1,11 @@
-//! Finds the parts of the runs that cannot be checked from the logs.
+//! Finds the senders, receivers and messages that the logs are too incomplete to check.
 
 use crate::Ranges;
 use crate::tables::grouped;
 use crate::tally::{Id, Receiver, Tally, add};
 
 impl Tally {
-    /// Returns one phrase for each kind of unchecked item.
+    /// Returns one phrase for each kind of item that could not be checked, such as `2 of 3 receivers ended early …`.
     pub(crate) fn unchecked(&self) -> Vec<String> {
         let receivers = self.receivers.len();
         let senders = self.senders.len();

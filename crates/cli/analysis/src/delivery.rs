@@ -12,16 +12,19 @@ pub(crate) struct Delivery {
     pub sender: String,
     pub receiver: String,
     pub correct: bool,
-    /// Number of distinct messages.
+    /// The number of distinct messages that were received.
     pub received: u64,
     pub missing: u64,
     pub duplicated: u64,
     pub reordered: u64,
-    /// Received messages that are absent from the sender's complete log.
+    /// The number of received messages that the sender never sent. They are counted only if the sender's log is
+    /// complete.
     pub never_sent: u64,
     pub first_missing: Option<MessageNumber>,
     /// True if the logs show which messages the receiver was required to get, or show that it got all of the sender's
-    /// messages. If false, only gaps between received messages count as missing.
+    /// messages.
+    ///
+    /// If false, only messages before the last received one can count as missing.
     pub is_checked: bool,
 }
 
@@ -93,7 +96,8 @@ impl Tally {
                 series.and_then(|it| receiver.expected_range(it, sender.0 == id.0));
             let expected_range = expected_range.filter(|it| !it.is_empty());
             delivery.is_checked |= expected_range.is_some();
-            // Also expect every number between two received ones, and from 0 if the receiver read from the beginning.
+            // Also expect every sequence number between two received ones. A receiver that read the topic from its
+            // beginning must have every number from 0.
             let beginning = (receiver.duty == ReceiverDuty::All).then_some(0..0);
             let spans = [expected_range, numbers.span(), beginning].into_iter();
             let Some(all) = spans

@@ -1,7 +1,8 @@
 //! The event log format: one JSON event per line. Timestamps (`at`, `since`) are microseconds since the Unix epoch, and
 //! latencies (`waits`) are microseconds.
 //!
-//! A sender numbers its messages from 0 in each partition, because order is guaranteed only within a partition.
+//! A *run* is one execution of `hark load` or `hark verify`. Its *senders* publish messages, and its *receivers* read
+//! them. A sender numbers its messages from 0 in each partition, because order is guaranteed only within a partition.
 
 use std::collections::BTreeMap;
 
@@ -20,10 +21,11 @@ pub enum Event {
         /// The first node that the sender tries.
         node: String,
     },
-    /// A receiver fixed its start position in the topic.
+    /// A receiver determined the position in the topic from which it reads.
     Receiver(Receiver),
     Acknowledged(AckEvent),
-    /// A sender stopped with unacknowledged messages. Each may be stored at most once.
+    /// A sender stopped with unacknowledged messages. The cluster may or may not have stored each of them, but must not
+    /// have stored one twice.
     Unacknowledged {
         at: u64,
         /// Creation time of the oldest of these messages.
@@ -85,7 +87,7 @@ pub struct Receiver {
 pub enum ReceiverDuty {
     /// Only the messages of the receiver's own run.
     Own,
-    /// Like `Own`, but redelivery is allowed, because the receiver is a consumer group.
+    /// Like `Own`, but duplicated and reordered messages are allowed, because the receiver is a consumer group.
     Group,
     /// Its own run's messages, and those that other runs publish while the receiver reads.
     New,
@@ -96,7 +98,7 @@ pub enum ReceiverDuty {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AckEvent {
     pub at: u64,
-    /// Time of the first attempt.
+    /// The time of the first attempt to publish the batch.
     pub since: u64,
     pub sender: u32,
     pub partition: u32,
@@ -114,9 +116,9 @@ pub struct ReceiveEvent {
     pub at: u64,
     pub receiver: u32,
     pub run: u32,
-    /// The sender's id within that run.
+    /// The sender's id within `run`, which is the run that published the messages.
     pub sender: u32,
-    /// The partition in the messages' headers, which scopes their sequence numbers.
+    /// The partition for which the sender numbered the messages, as recorded in the messages themselves.
     pub partition: u32,
     /// The partition that the messages were read from. In a gossip topic, this is an origin log.
     pub log: u32,
@@ -129,7 +131,7 @@ pub struct ReceiveEvent {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnexpectedMessages {
     pub receiver: u32,
-    /// True if the messages have the test prefix but fail validation, and false if another program published them.
+    /// True if the messages begin like those of a sender but fail validation. False if another program published them.
     pub is_corrupted: bool,
     pub count: u64,
     /// Partition of the first such message. The report shows that message as an example.

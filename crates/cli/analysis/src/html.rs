@@ -9,7 +9,7 @@ use crate::{Report, Section, Verdict};
 const STYLE: &str = include_str!("report.css");
 const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'";
 const ROWS_MAX: usize = 2_000;
-/// Number of points between two ticks of the percentile plot.
+/// The number of points between two ticks of the percentile plot, such as 99 % and 99.9 %.
 const POINTS_PER_NINE: u8 = 12;
 
 impl Report {

@@ -3,7 +3,7 @@
 use hdrhistogram::Histogram;
 use serde::Serialize;
 
-/// Latencies are clamped to one hour.
+/// The highest latency that is recorded, in microseconds. Longer ones count as this one hour.
 const WAIT_MAX: u64 = 3_600_000_000;
 
 /// A latency histogram in microseconds, with 1 % precision. Allocated on first use.

@@ -21,7 +21,7 @@ pub enum LogError {
         "it has format {0}, and this release reads format {FORMAT}; use the release that wrote it"
     )]
     Format(u32),
-    /// The run was already read from the named log.
+    /// The log has a run that was already read from another log, whose name is the field.
     #[error("its run is also in {0}; leave one of them out")]
     Twice(String),
     /// A line other than the last is not a valid event.

@@ -22,8 +22,8 @@ pub struct Report {
     pub(crate) bytes_per_second: f64,
     pub(crate) acknowledgement_ms: Option<Percentiles>,
     pub(crate) delivery_ms: Option<Percentiles>,
-    /// Total time during which at least one batch was waiting for an acknowledgement that took longer than half a
-    /// second.
+    /// The total length of `outages`. An outage is a time in which some batch was in a wait for its acknowledgement
+    /// that lasted at least half a second.
     pub(crate) unavailable_ms: u64,
     pub(crate) outages: Vec<Outage>,
     pub(crate) faults: Vec<FaultRow>,
@@ -43,11 +43,13 @@ pub struct Report {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
-    /// Everything was checked: each receiver got all expected messages, once and in order.
+    /// Everything was checked: each receiver got all expected messages, once and in order. Only a consumer group may
+    /// get them again or out of order.
     Correct,
     /// No error was found, but some messages, senders or receivers could not be checked.
     Partial,
-    /// Something is missing, duplicated, reordered or corrupted, or was never sent.
+    /// A message is missing, duplicated, reordered or corrupted, or was never sent. A `Problem` event also has this
+    /// verdict.
     Wrong,
     /// No receiver could be checked against a sender's log.
     Unchecked,
@@ -94,12 +96,12 @@ pub(crate) struct ReceiverRow {
     pub name: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub node_name: Option<String>,
-    /// The receiver's label in the tables. Unlike `name`, it identifies the receiver's node by the node's name.
+    /// The receiver's label in the tables. It is `name` with the node's id or address replaced by the node's name.
     #[serde(skip)]
     pub label: String,
     pub received: u64,
     pub corrupted: u64,
-    /// Messages published by other programs.
+    /// The number of received messages that other programs published.
     pub foreign: u64,
     pub delivery_ms: Option<Percentiles>,
 }
@@ -215,7 +217,7 @@ impl Tally {
             .by_sender
             .values()
             .flat_map(|it| it.numbers.values());
-        // A remark may follow the node, as in `node 2, again`.
+        // A receiver's name begins with its node. A remark may follow after a comma, as in `node 2, again`.
         let node = receiver.name.split(',').next().unwrap_or_default();
         let node_name = self.node_name(id.0, node).cloned();
         let detail = match &node_name {

@@ -13,7 +13,7 @@ use crate::{LogError, OUTAGE_MIN, Ranges};
 
 /// Allowance for clock skew between machines and for replication lag, in microseconds.
 const MARGIN: u64 = 1_000_000;
-/// Interval at which a series' batches are sampled, in microseconds.
+/// The interval between two entries of `Series::marks`, in microseconds.
 const SAMPLE_INTERVAL: u64 = 250_000;
 /// Maximum number of examples kept of corrupted messages, and of foreign ones.
 const EXAMPLES_MAX: usize = 10;
@@ -23,14 +23,14 @@ pub(crate) type Id = (u32, u32);
 
 #[derive(Debug, Default)]
 pub struct Tally {
-    /// The name of the log being read. `current` is the id of its current run.
+    /// The name of the log that is being read.
     log: String,
     current: Option<u32>,
     pub(crate) runs: SortedMap<u32, Run>,
     pub(crate) senders: SortedMap<Id, Sender>,
     pub(crate) receivers: SortedMap<Id, Receiver>,
     pub(crate) timeline: Timeline,
-    /// The union of all acknowledgement waits of at least `OUTAGE_MIN`.
+    /// The times, in microseconds, at which some batch was in a wait for its acknowledgement of at least `OUTAGE_MIN`.
     pub(crate) outages: Ranges,
     pub(crate) faults: Vec<(u64, String)>,
     pub(crate) problems: Vec<String>,
@@ -52,7 +52,7 @@ pub(crate) struct Sender {
     pub acknowledged: u64,
     pub unacknowledged: u64,
     pub bytes: u64,
-    /// From the creation of the first acknowledged message to the last acknowledgement.
+    /// The time from the creation of the first acknowledged message to the last acknowledgement.
     pub active: Option<Range<u64>>,
     pub waits: LatencyHistogram,
     pub series: SortedMap<u32, Series>,
@@ -65,7 +65,7 @@ pub(crate) struct Series {
     pub end: u64,
     /// Number of messages after `end` with unknown outcome.
     pub unacknowledged: u64,
-    /// A sample of the batches, in acknowledgement order.
+    /// A sample of the batches, in acknowledgement order. It tells roughly which sequence numbers were published when.
     marks: Vec<BatchSample>,
 }
 
@@ -92,8 +92,10 @@ pub(crate) struct Receiver {
 #[derive(Debug, Default)]
 pub(crate) struct ReceivedFromSender {
     pub numbers: SortedMap<u32, Ranges>,
-    /// One past the highest number, by partition and log. If a sender fails over to another node of a gossip topic, its
-    /// messages are ordered within each origin log but not across logs.
+    /// One past the highest received sequence number, by the sender's partition and the log that was read.
+    ///
+    /// Order is checked for each log, because a sender that fails over to another node of a gossip topic continues in
+    /// that node's origin log, and there is no order across logs.
     highest: SortedMap<(u32, u32), u64>,
     pub duplicated: u64,
     pub reordered: u64,
@@ -289,7 +291,8 @@ impl Receiver {
                 first.numbers.start
             }
         };
-        // If the sender finished before the receiver stopped, its messages are expected without the allowance `MARGIN`.
+        // While the sender was still active, its last messages may not have reached the receiver, so those within
+        // `MARGIN` of the stop are not expected. If the sender had finished by then, all of them are.
         let has_finished = series.marks.last()?.acknowledged <= stopped;
         let until = stopped.saturating_sub(if has_finished { 0 } else { MARGIN });
         let before = marks.filter(|it| it.acknowledged <= until);

@@ -12,13 +12,15 @@ use model::ErrorCode;
 use terminal::exit::{Failure, Outcome};
 use wire::Batch;
 
-/// The period for which a call is retried. It covers a failover and the restart of a node.
+/// The period for which [`call`] retries a call of a restore. It covers a failover and the restart of a node.
 const RETRY_FOR: Duration = Duration::from_secs(60);
 const BRIEF_RETRY_FOR: Duration = Duration::from_secs(1);
-/// The timeout of a call. It allows for a node that waits for a commit or a repair, or makes many restored topics visible.
+/// The timeout of a call. It is long, because the node may wait for a commit or a repair, or have many restored topics
+/// to make visible.
 const TIMEOUT: Duration = Duration::from_secs(90);
-/// The additional timeout for each user or rule to restore. The call that restores them cannot be split, and cannot
-/// always be retried, because restoring the first users may lock this client out.
+/// The additional timeout of `Request::Finish` for each user, rule or other access setting that it restores.
+///
+/// That call cannot be split, and cannot always be retried, because restoring the first users may lock this client out.
 const TIMEOUT_PER_COMMAND: Duration = Duration::from_millis(20);
 
 /// The size at which a call is full, and further batches go into the next one.
@@ -44,7 +46,7 @@ impl Transport for Client {
     }
 }
 
-/// Sends a call, and returns its response.
+/// Sends a call, and returns its response. Retries transient errors for a minute.
 pub fn call<'a>(
     transport: &'a dyn Transport,
     request: &'a Request,
@@ -52,8 +54,10 @@ pub fn call<'a>(
     transport.send(request, Backoff::lasting(RETRY_FOR))
 }
 
-/// Sends the calls of a backup. Once one call has exhausted the full retry period, later calls no longer get that
-/// period, because a node that has not returned by then may stay down.
+/// Sends the calls of a backup, and retries transient errors.
+///
+/// Once a call has failed for the whole retry period, later calls are retried only briefly or not at all. A node that
+/// has not returned by then may stay down, and each call to it would otherwise take the whole period.
 #[derive(Debug)]
 pub struct BackupClient {
     transport: Arc<dyn Transport>,
@@ -106,8 +110,9 @@ pub async fn describe_source(client: &Client) -> Outcome<(ClusterSummary, bool)>
     }
 }
 
-/// Makes the first call. Fails quickly if no server responds. Also fails if `has_secrets` is set and the connection is
-/// not secure.
+/// Describes the cluster, as the first call of a backup or a restore. Fails quickly if no server responds.
+///
+/// Set `has_secrets` if later calls will carry secrets. This call then fails if the connection is not secure.
 pub async fn describe_cluster(client: &Client, has_secrets: bool) -> Outcome<ClusterSummary> {
     let request = to_http(&Request::DescribeCluster);
     let request = if has_secrets {

@@ -16,14 +16,15 @@ use crate::meter::ProgressMeter;
 
 const FILES_AT_ONCE: usize = 4;
 const ID_HEADER: &[u8] = b"hark-id";
-/// A node drops a message whose id it has seen within this time.
+/// The time for which a partition remembers a message's `hark-id` header, and drops other messages with that id.
 const ID_WINDOW: Duration = Duration::from_secs(5 * 60);
 
 /// The ids of the delayed messages that were delivered while the backup ran, and so are also among the backup's
 /// records.
 pub type Delivered = SortedSet<String>;
 
-/// The delayed messages that were due, by id, each with the earliest timestamp that its record can have.
+/// The delayed messages that may have been delivered before their topic was copied, by id. Each has the earliest
+/// timestamp that its delivered record can have.
 type DueMessages = SortedMap<String, Timestamp>;
 
 pub async fn check(directory: &Directory, topics: &[&CopiedTopic]) -> Outcome<Vec<Delivered>> {
@@ -54,7 +55,7 @@ pub async fn check(directory: &Directory, topics: &[&CopiedTopic]) -> Outcome<Ve
     outcomes.into_iter().collect()
 }
 
-/// Returns the number of MQTT sessions.
+/// Checks that the files of MQTT sessions can be read and decoded. Returns the number of sessions.
 pub async fn check_sessions(directory: &Directory, files: &[DataFile]) -> Outcome<usize> {
     let mut count = 0;
     for &file in files {
@@ -125,7 +126,8 @@ async fn check_topic(
     Ok(delivered)
 }
 
-/// Checks that the batches ascend from `from` to the chunk's end. Returns the ids of the `due` messages among them.
+/// Checks that the offsets of a file's batches ascend from `from` to the end that the manifest lists. Returns the ids
+/// of the `due` messages that the file has as records.
 fn check_chunk(
     directory: &Directory,
     mut from: Offset,

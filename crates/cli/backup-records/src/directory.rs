@@ -1,7 +1,7 @@
-//! The files of a backup.
+//! The files of a backup. A *run* is one execution of `hark backup`, and its *manifest* lists the backup's contents.
 //!
 //! ```text
-//! manifest       the last finished run; replaced at once
+//! manifest       the last finished run; replaced atomically
 //! manifest.copy  the same, in case of damage
 //! problems.ID    how the run with this id is incomplete or inconsistent, if it is
 //! unfinished     what later runs have copied so far
@@ -36,7 +36,8 @@ const UNFINISHED: &str = "unfinished";
 const DATA: &str = "data";
 const MAGIC: &[u8; 8] = b"HARKBACK";
 
-/// A locked directory. Cheap to clone. Its methods block.
+/// A backup's directory, which stays locked until the last clone is dropped. Cheap to clone. Its methods block on file
+/// I/O, so async code calls them through [`Self::run`].
 #[derive(Debug, Clone)]
 pub struct Directory {
     path: PathBuf,
@@ -92,7 +93,7 @@ impl Directory {
         lock: fn(&File) -> Result<(), TryLockError>,
     ) -> Outcome<Self> {
         let file = File::open(path).while_doing(format!("open {}", path.display()))?;
-        // Some network file systems cannot lock a directory, and are used without the lock.
+        // Ignore all other errors: some network file systems cannot lock a directory, and are used without the lock.
         if let Err(TryLockError::WouldBlock) = lock(&file) {
             let message = format!(
                 "another backup or restore is using {}; try again when it has ended",
@@ -170,7 +171,7 @@ impl Directory {
         self.write(UNFINISHED, progress).map(drop)
     }
 
-    /// Makes `manifest` the backup, and deletes the files that it does not list.
+    /// Finishes a run: replaces the backup's manifest with `manifest`, and deletes the files that it does not list.
     pub fn finish(&self, manifest: &Manifest, problems: &[String]) -> Outcome {
         if !problems.is_empty() {
             self.write(&problems_of(manifest), &problems.to_vec())?;
@@ -314,7 +315,7 @@ impl Directory {
             })
     }
 
-    /// Returns the size and the checksum of the file.
+    /// Encodes `value`, encrypts it if there are keys, and writes it atomically. Returns the file's size and checksum.
     fn write(&self, name: &str, value: &impl Versioned) -> Outcome<(u64, u32)> {
         let path = self.path.join(name);
         let mut contents = archive::encode(value);

@@ -1,4 +1,7 @@
 //! Reads the records of a stopped node for `hark export`.
+//!
+//! With `--missing`, the parameter `present` has the messages that the running cluster already has, and they are
+//! skipped.
 
 use broker::{Delivered, StoredTopic};
 use http_api::{PublishLine, record_answer};
@@ -11,7 +14,7 @@ use tokio::sync::mpsc;
 
 const CHUNK_RECORDS: usize = 1000;
 
-/// Prints the records that the cluster lacks.
+/// Prints the records of `topics` that are not in `present`.
 pub fn print_all(
     store: &dyn Store,
     topics: &[StoredTopic],
@@ -27,7 +30,7 @@ pub fn print_all(
     })
 }
 
-/// Sends the records that the cluster lacks to a publisher. Blocks while the channel is full.
+/// Sends the records that are not in `present` to the task that publishes them. Blocks while the channel is full.
 pub fn send_chunks(
     store: &dyn Store,
     topics: &[StoredTopic],
@@ -56,7 +59,7 @@ pub fn send_chunks(
     let _ = to.blocking_send(rest);
 }
 
-/// Passes each record that the cluster lacks to `take`, and warns about unreadable partitions.
+/// Passes each record that is not in `present` to `take`, and warns about unreadable partitions.
 fn read(
     store: &dyn Store,
     topics: &[StoredTopic],

@@ -18,7 +18,7 @@ use seglog::Sealer;
 /// The size at which a data file is full, and a new one begins.
 pub const FILE_BYTES: usize = 8 << 20;
 
-/// The keys that encrypt a backup.
+/// The keys that encrypt a backup, or `None` for an unencrypted backup.
 pub type Keys = Option<Arc<Sealer>>;
 
 pub fn random<const N: usize>() -> [u8; N] {

@@ -1,4 +1,8 @@
-//! Copies one partition or origin log, continuing where an earlier run stopped.
+//! Copies one log (a partition, or an origin log of a gossip topic) into a backup. It continues where an earlier run of
+//! `hark backup` stopped.
+//!
+//! The *cut* is the state of all logs at one moment at which no transaction was committing. A run leaves out the
+//! transactions that were open at the cut or began later, so that the backup has each one completely or not at all.
 
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -21,8 +25,10 @@ use crate::calls::{BackupClient, unexpected};
 use crate::directory::Directory;
 use crate::meter::ProgressMeter;
 
-/// The age at which a compacted log is copied again. Compaction keeps tombstones for at least a week, and a backup that
-/// missed one would bring the deleted key back.
+/// The age at which the backup of a compacted log is discarded, and the log is copied from its start.
+///
+/// Compaction removes a tombstone after a week at the earliest. If the backup kept a key's old value and missed its
+/// tombstone, a restore would bring the deleted key back.
 const COMPACTED_AGE_MAX: Duration = Duration::from_secs(3 * 24 * 3600);
 
 /// A partition that has lost its only replica restarts at an offset that is derived from the time. Such offsets begin
@@ -37,11 +43,11 @@ pub struct LogCopier {
     pub meter: ProgressMeter,
     /// The logs of the last finished run.
     pub earlier: SortedMap<PartitionId, CopiedLog>,
-    /// The logs that have new files since that run.
+    /// The logs that have new files since the last finished run, from this run or from interrupted ones.
     pub changed: RefCell<SortedMap<PartitionId, CopiedLog>>,
     pub logs_at_once: Semaphore,
-    /// True if compaction has forced the run to copy records beyond its consistent cut. The backup may then hold only a
-    /// part of a transaction.
+    /// True if the run had to copy records from after its cut, because compaction had removed the older values of their
+    /// keys. The backup may then hold only a part of a transaction.
     pub is_past_cut: Cell<bool>,
     /// The ways in which the backup is incomplete or inconsistent.
     pub problems: RefCell<SortedSet<String>>,
@@ -51,17 +57,17 @@ pub struct LogCopier {
 #[derive(Debug)]
 pub enum CopyError {
     Deleted,
-    /// The run continues without this part.
+    /// The part cannot be read now. The backup run continues without it.
     Unavailable(Failure),
-    /// The run ends.
+    /// The error ends the whole backup run.
     Failed(Failure),
 }
 
-/// The transactions that a run includes.
+/// The cut of each log, which decides which transactions a backup run includes.
 #[derive(Debug)]
 pub struct TransactionCutoff(pub SortedMap<PartitionId, LogCut>);
 
-/// A log as the cluster has described it.
+/// A log to copy, with the offset range that the cluster has reported for it.
 #[derive(Debug)]
 pub struct LogPlan {
     topic: TopicName,
@@ -69,19 +75,20 @@ pub struct LogPlan {
     log: SavedLog,
     at: Timestamp,
     is_compacted: bool,
-    /// The ends of all origin logs of a gossip link; `None` in leader mode.
+    /// In gossip mode, the end offsets of all origin logs of the same topic id, including this one. `None` in leader
+    /// mode.
     ends: Option<Arc<[Offset]>>,
     cut: Option<LogCut>,
 }
 
-/// The copy of one log.
+/// The progress of copying one log.
 struct LogCopy {
     log: CopiedLog,
     pending: PendingBatches,
     /// The offset up to which the log has been written to backup files.
     written: Offset,
-    /// True once a batch was left out because the cut excludes its transaction. The next run continues at that batch,
-    /// and replaces the later files.
+    /// True once a batch was left out because its transaction had not committed at the cut. The next run continues at
+    /// that batch, and replaces the files that this run writes after it.
     is_provisional: bool,
 }
 
@@ -170,8 +177,8 @@ impl LogCopier {
                 ));
             }
 
-            // If compaction has removed records here, the records that superseded them may lie beyond the planned end,
-            // and beyond the cut. The copy is extended to include them.
+            // If compaction has removed records from this page, the newer records of their keys may lie beyond the
+            // planned end, and beyond the cut. Copy those too, or the backup would have no value for these keys.
             if plan.is_compacted && records_in(&page.batches) < page.next.since(next) {
                 superseding = superseding.max(superseding_end.unwrap_or_default());
                 end = end.max(superseding_end.unwrap_or(page.end));
@@ -231,8 +238,8 @@ impl LogCopier {
         Ok(())
     }
 
-    /// Returns the part of the log that earlier runs have copied, or `None` if the log must be copied again. Fails if
-    /// the cluster has lost some of the copied records.
+    /// Returns the part of the log that earlier runs have copied, or `None` if the log must be copied from its start.
+    /// Fails if the cluster has lost some of the copied records.
     async fn earlier_copy(&self, plan: &LogPlan) -> Result<Option<CopiedLog>, CopyError> {
         let changed = self.changed.borrow().get(&plan.id).cloned();
         let Some(mut earlier) = changed.or_else(|| self.earlier.get(&plan.id).cloned()) else {
@@ -288,12 +295,13 @@ impl LogCopier {
             .filter(|it| it.header().base_offset == base);
         let is_removed =
             page.start > base || page.is_damaged || plan.is_compacted && page.next > base;
-        // A mismatch proves nothing for an origin log. A batch that is in two origin logs is read from only one of
-        // them, and which one may change.
+        // A mismatch does not prove that an origin log has diverged. A retried batch can be in two origin logs. The
+        // cluster returns it for only one of them, and that choice may change between runs.
         Ok(there.is_some_and(|it| checksum_of(it) == checksum) || is_removed || is_origin_log)
     }
 
-    /// Returns a page, and its [`superseding_end`](Response::BatchesPastOpen).
+    /// Reads the page of batches that starts at `from`. Also returns the `superseding_end` of
+    /// [`Response::BatchesPastOpen`]: each record that compaction has removed has a newer one before that offset.
     async fn read(
         &self,
         plan: &LogPlan,
@@ -320,7 +328,7 @@ impl LogCopier {
         }
     }
 
-    /// Adds a file with the pending batches, after which the log continues at `next`.
+    /// Writes the pending batches to a new file, if there are any, and records that the log is copied up to `next`.
     async fn write(&self, copying: &mut LogCopy, next: Offset) -> Result<(), CopyError> {
         let copied = &mut copying.log;
         let pending = std::mem::take(&mut copying.pending);

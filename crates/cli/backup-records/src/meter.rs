@@ -15,7 +15,7 @@ const INTERVAL_IN_LOG: Duration = Duration::from_secs(10);
 
 static IS_SILENT: AtomicBool = AtomicBool::new(false);
 
-/// Turns all reports of this process off.
+/// Turns off the progress reports of all meters in this process.
 pub fn silence() {
     IS_SILENT.store(true, Ordering::Relaxed);
 }
@@ -31,7 +31,7 @@ pub struct ProgressMeter {
 }
 
 impl ProgressMeter {
-    /// Announces a step, such as "copying".
+    /// Creates a meter for a step such as "copying", and prints its first report. `topics` and `bytes` are the totals.
     pub fn start(step: &'static str, topics: usize, bytes: Option<u64>) -> Self {
         let meter = Self {
             step,

@@ -16,7 +16,8 @@ fn in_topic(name: &TopicName) -> impl FnOnce(Failure) -> Failure {
     move |it| Failure::new(it.exit, format!("topic '{name}': {it}"))
 }
 
-/// Returns `NAME@TIME`, the value of `--topic` that selects this saved state of a topic if the backup has several.
+/// Returns `NAME@TIME`, the value of `--topic` that selects `copied`. A backup can have several topics of one name,
+/// such as a deleted one and the current one.
 fn selector_of(copied: &CopiedTopic) -> String {
     let time = system::rfc3339(copied.copied.as_millis());
     format!("{}@{time}", copied.topic.name)

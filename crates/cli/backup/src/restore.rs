@@ -32,7 +32,7 @@ use self::groups::Relocation;
 use self::select::SelectedTopic;
 use crate::{fail_for, in_topic};
 
-/// The number of topics, and of logs, that are restored at once. Each log holds a file in memory.
+/// The number of topics, and of logs, that are restored at once. Restoring a log keeps one backup file in memory.
 const AT_ONCE: usize = 8;
 const TOPICS_PER_CALL: usize = 256;
 
@@ -84,7 +84,7 @@ struct Summary {
     problems: Vec<String>,
 }
 
-/// The part of a backup to restore, and its target.
+/// The part of a backup to restore, and the cluster to restore it into.
 struct Plan<'a> {
     manifest: &'a Manifest,
     cluster: ClusterSummary,
@@ -93,7 +93,7 @@ struct Plan<'a> {
     is_whole: bool,
 }
 
-/// The state of one run.
+/// The state of one execution of `hark restore`.
 struct Run {
     transport: Arc<dyn Transport>,
     directory: Directory,
@@ -171,7 +171,7 @@ pub async fn restore_all(
     carry_out(plan, transport, directory).await.map(drop)
 }
 
-/// Checks the files of the topics that the cluster lacks, and restores them.
+/// Restores the selected topics, after checking all their files. Fails without a change if one of their names is taken.
 async fn carry_out(
     plan: Plan<'_>,
     transport: Arc<dyn Transport>,
@@ -273,7 +273,8 @@ impl Run {
         access: SavedAccess,
         is_whole: bool,
     ) -> Outcome<Summary> {
-        // All names are reserved first, because a producer that connects early would create its topic.
+        // Reserve the names of all topics before copying any. Otherwise a producer that connects during the restore
+        // could auto-create a topic that is still to be restored.
         let begun = stream::iter(&topics).map(|(topic, _)| async move {
             self.begin(topic).await.map_err(in_topic(&topic.name))
         });
@@ -334,8 +335,10 @@ impl Run {
         })
     }
 
-    /// Makes the hidden topics visible, and restores users and rules. The users are sent with the last call, because
-    /// they may lock this client out. Returns the names of the users that existed already.
+    /// Makes the restored topics visible, and restores users and rules. Returns the names of the users that existed
+    /// already.
+    ///
+    /// The users are sent with the last call, because a cluster that has users may refuse this client's further calls.
     async fn finish(&self, topics: &[TopicId], mut access: SavedAccess) -> Outcome<Vec<String>> {
         let mut rest = topics;
         loop {

@@ -1,7 +1,7 @@
 //! `hark backup`: brings a directory up to date with a running cluster.
 //!
-//! If a part of the cluster is unavailable, the backup keeps that part's state from the last run, and the run reports
-//! this.
+//! A *run* is one execution of the command. If a part of the cluster is unavailable, the backup keeps that part's state
+//! from the last run, and the command reports the backup as incomplete.
 
 mod cut;
 mod delayed;
@@ -43,10 +43,12 @@ use tokio::time::{Instant, sleep};
 
 use self::summary::Summary;
 
-/// The number of topics, and of logs, that are copied at once. Each log holds up to a file in memory.
+/// The number of topics, and of logs, that are copied at once. Copying a log buffers up to one backup file in memory.
 const AT_ONCE: usize = 8;
-/// The maximum number of passes. A pass is repeated if a topic was compacted during it. Later passes are incremental,
-/// and usually finish before the next compaction.
+/// The maximum number of passes over the cluster.
+///
+/// A pass is repeated if compaction forced it to copy records from after its consistent [`cut`]. Later passes are
+/// incremental, and usually finish before the next compaction.
 const PASSES_MAX: usize = 3;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -83,17 +85,19 @@ struct PassOptions {
     retry_for: Duration,
 }
 
-/// The state of one run.
+/// The state of one pass over the cluster.
 struct Run {
     copier: LogCopier,
     cluster: ClusterId,
-    /// True if the cluster has no majority, so that the server may not know its latest changes.
+    /// True if no majority of the cluster's voters is reachable, so that the server may not know the latest changes of
+    /// topics, users and rules.
     is_stale: bool,
     previous: Option<Manifest>,
-    /// The index of each topic in `previous`. If there are several states of a topic, it is the index of the newest.
+    /// The index of each topic in the topics of `previous`. If that manifest also keeps earlier states of a topic (see
+    /// [`kept`]), it is the index of the newest.
     previous_topics: SortedMap<TopicId, usize>,
     unreachable: RefCell<SortedSet<NodeId>>,
-    /// The last time at which each topic may have lost records other than by retention.
+    /// The last time at which records of each topic may have been deleted other than by retention.
     deletions: RefCell<SortedMap<TopicId, Timestamp>>,
 }
 
@@ -201,7 +205,8 @@ async fn update(
     Ok(summary)
 }
 
-/// Returns the manifest of the last finished run, and the logs of unfinished ones.
+/// Returns the manifest of the last finished run, and the logs that interrupted runs have copied since. Fails if the
+/// backup is of another cluster, or if its encryption does not match.
 fn earlier_runs(
     directory: &Directory,
     cluster: ClusterId,
@@ -223,7 +228,8 @@ fn earlier_runs(
 
     let manifest = directory.manifest()?;
     let progress = directory.progress();
-    // A damaged progress file can be ignored, because that only loses the work of unfinished runs.
+    // If there is a manifest, or all records are copied again anyway, ignore a damaged progress file. That only loses
+    // the work of interrupted runs.
     let progress = if manifest.is_some() || is_full {
         progress.unwrap_or_default()
     } else {
@@ -339,7 +345,8 @@ impl Run {
         })
     }
 
-    /// Returns the topics of which the previous backup has a newer version than the one that this run has copied.
+    /// Returns the topics of the previous backup that are absent from `copied`, or that have a newer successor than in
+    /// `copied`. A server with a stale catalog may not know of these topics or successors.
     fn newer_than_copied(&self, copied: &[CopiedTopic]) -> Vec<&model::TopicName> {
         let changed = |it: &CopiedTopic| it.topic.links.last().map(|link| link.created);
         let copied = SortedMap::from_iter(copied.iter().map(|it| (&it.topic.name, changed(it))));

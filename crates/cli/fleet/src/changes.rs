@@ -16,9 +16,10 @@ use crate::session::Session;
 use crate::step::{DPKG_LOCKED, Step, Upload};
 use crate::step_result::{StepResult, check_results};
 
-/// Timeout of the check that all nodes are ready, which precedes each rolling restart.
+/// The timeout of the check that all nodes are ready. A rolling restart or upgrade runs it before each host.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time that a host waits for dpkg's lock during a rolling upgrade. After that, all nodes are checked again.
+/// The time that a host waits for dpkg's lock during a rolling upgrade. After that, the readiness of all nodes is
+/// checked again, and the installation is retried.
 const LOCK_WAIT: Duration = Duration::from_secs(5);
 
 /// Starts all nodes before waiting for any, because a node is not ready without a majority.

@@ -19,9 +19,10 @@ pub(crate) struct Host {
     pub ssh_options: Vec<String>,
     /// The directory in which the node runs as a plain process. `None` for a systemd service.
     pub dir: Option<String>,
-    /// Variables for a plain process and for `hark fleet run`.
+    /// The environment variables of a node that runs as a plain process, and of the commands of `hark fleet run`.
     pub env: BTreeMap<String, String>,
-    /// The text of the peers file to start the process with, if the fleet was read from one.
+    /// The text of the peers file, if the fleet was read from one. A node that runs as a plain process is started with
+    /// it.
     pub peers: Option<String>,
     /// The address at which other nodes reach this node. This field and the following ones are used only for the node's
     /// invitation.
@@ -145,7 +146,7 @@ impl FleetFile {
     }
 }
 
-/// Returns the host of an SSH destination, with the default peer port.
+/// Derives a node's peer address from its SSH destination: the same host, with the default peer port.
 fn address_of(destination: &str) -> Option<PeerAddress> {
     let host = destination
         .trim_start_matches("ssh://")

@@ -6,7 +6,8 @@ use user_input::settings::Settings;
 
 use crate::file::{Host, names};
 
-/// Warns about local settings, and about `env` entries of hosts that run a systemd service.
+/// Warns about settings of `hark serve` in this machine's environment or settings file, and in the `env` of hosts that
+/// run a systemd service.
 pub(crate) fn warn(hosts: &[&Host], settings: &Settings) {
     let mut local = serve_variables::in_environment();
     for key in &settings.serve_keys {

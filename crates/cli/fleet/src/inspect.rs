@@ -77,7 +77,7 @@ pub(crate) fn logs(session: &mut Session<'_>, args: &LogsArgs) -> Outcome {
                 "--follow never ends, so it cannot print JSON; leave out one of them",
             ));
         }
-        // These sessions never end, so all must run in parallel.
+        // With `--follow` the SSH sessions never end, so all must run in parallel.
         session.parallelism = session.selected.len();
     }
     match &args.to {

@@ -1,6 +1,7 @@
 //! `hark fleet invite`: installs an invitation on each machine that has no node yet.
 //!
-//! The caller issues the invitations, because issuing them needs the server's crates.
+//! An [`Invitation`] is the file with a new node's keys and settings. The caller creates the invitations through
+//! [`Issue`], because that needs the server's crates.
 
 use std::path::{Path, PathBuf};
 
@@ -18,11 +19,11 @@ const NEW: &str = "new";
 
 #[derive(Debug)]
 pub struct InvitationRequest {
-    /// The directory of the certificate authority, if it was named.
+    /// The directory of the certificate authority, if `--authority` was given.
     pub authority: Option<PathBuf>,
     /// True if other machines of the fleet are already set up. A newly created certificate authority would not match theirs.
     pub has_members: bool,
-    /// The addresses of all hubs of the fleet.
+    /// The addresses of all hubs of the fleet, that is, of the nodes that are not edge nodes.
     pub hubs: Vec<PeerAddress>,
     pub nodes: Vec<NewNode>,
 }
@@ -32,13 +33,13 @@ pub struct InvitationRequest {
 pub struct NewNode {
     pub name: String,
     pub address: PeerAddress,
-    /// The id that a peers file suggests.
+    /// The node id that follows from the node's name in the peers file. `None` if the fleet was read from a fleet file.
     pub id: Option<NodeId>,
     pub is_edge: bool,
     pub rack: Option<String>,
 }
 
-/// Returns the invitations in the order of the request's nodes.
+/// A function that creates one invitation for each node of the request, in the same order.
 pub type Issue<'a> = &'a dyn Fn(&InvitationRequest) -> Outcome<Vec<Invitation>>;
 
 pub(crate) fn run(

@@ -25,7 +25,7 @@ pub(crate) enum Stream {
 pub(crate) enum Event<'a> {
     /// An output line, with its newline. The `observe` callback may clear it to keep it out of the host's result.
     Line(&'a Host, Stream, &'a mut Vec<u8>),
-    /// The last event of a host.
+    /// The step has ended on a host. This is the last event of that host.
     Ended(&'a StepResult<'a>),
 }
 

@@ -23,7 +23,7 @@ const STEPS: &str = include_str!("scripts/steps.sh");
 #[derive(Debug)]
 pub(crate) enum Step {
     Status,
-    /// Prints `new` if the machine has no node yet. Otherwise prints which parts of a node it has.
+    /// Prints `new` if the machine has no node yet. Otherwise prints that it has keys, or that it has data.
     Survey,
     /// Installs the invitations, by the names of their hosts.
     Invite(BTreeMap<String, Invitation>),
@@ -61,7 +61,8 @@ pub(crate) struct Upload {
 impl Step {
     pub(crate) fn script(&self, host: &Host) -> String {
         let mut script = String::new();
-        // A systemd service does not see `env`, so the commands that inspect it must not see it either.
+        // A systemd service does not get the variables in the host's `env`. The commands that inspect the service must
+        // not get them either, or they would use other settings than the node.
         let has_env = host.dir.is_some() || matches!(self, Self::Run { .. });
         for (name, value) in host.env.iter().filter(|_| has_env) {
             script += &format!("export {name}={}\n", quoted(value));

@@ -84,8 +84,8 @@ impl Cluster {
         self.all_see("the voters chosen", has_formed).await
     }
 
-    /// Waits until every running node sees exactly the running nodes as alive and unfenced. Returns the controller that
-    /// they agree on.
+    /// Waits until every running node sees exactly the running nodes as alive, and none of them as fenced. Returns the
+    /// id of the controller that they agree on.
     pub async fn agreed(&self) -> Outcome<usize> {
         let running = self.running().map(|(id, _)| id).collect();
         self.agreed_among(&running).await
@@ -172,7 +172,10 @@ pub fn formation_obstacle(cluster: &ClusterAnswer, all: usize) -> Option<String>
         .then(|| "a change of the voters is under way".to_owned())
 }
 
-/// Returns true if the node was removed, as opposed to not having joined yet. A removed id is never free again.
+/// Returns true if the node was removed, as opposed to not having joined yet.
+///
+/// The id of a removed node never becomes free again. So an id below the lowest free one that belongs to no member was
+/// removed.
 pub fn was_removed(id: NodeId, cluster: &ClusterAnswer) -> bool {
     let is_member = cluster.nodes.iter().any(|node| node.id == id.0);
     !is_member && cluster.free_id.is_none_or(|free| free > id.0)

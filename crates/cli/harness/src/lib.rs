@@ -2,7 +2,7 @@
 //! `verify` and `bench`.
 //!
 //! A [`Node`] keeps its directory and addresses across restarts. A [`Cluster`] waits until its nodes reach a given
-//! state. A [`Process`] is killed when dropped, whereas a [`DetachedProcess`] process outlives this one.
+//! state. A [`Process`] is killed when dropped, whereas a [`DetachedProcess`] outlives the process that started it.
 
 mod cluster;
 mod node;

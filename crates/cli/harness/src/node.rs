@@ -16,7 +16,7 @@ use crate::{Process, Program, Signal};
 /// Timeout for a node to start or exit, and for a cluster to form.
 pub(crate) const DEADLINE: Duration = Duration::from_secs(60);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// Short, because startup times are measured by polling.
+/// The default of [`Node::poll_interval`]. It is short, because startup times are measured by polling.
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// A `hark serve` process that keeps its directory and addresses across restarts. It is killed when dropped.
@@ -28,7 +28,8 @@ pub struct Node {
     pub peer: SocketAddr,
     /// The file for standard output and error; see [`Process::start`].
     pub output: Option<PathBuf>,
-    /// The value of `--failure-timeout`, or `None` for the default. Requests to the node wait that much longer.
+    /// The value of `--failure-timeout`, or `None` for the default. It is added to the timeout of each request to the
+    /// node.
     pub failure_timeout: Option<Duration>,
     /// The pause between two checks of the node's state.
     pub poll_interval: Duration,
@@ -54,7 +55,7 @@ impl Node {
         })
     }
 
-    /// Adds options for all later starts.
+    /// Adds options of `hark serve`, which apply to all later starts of the node.
     pub fn options<S: Into<String>>(&mut self, options: impl IntoIterator<Item = S>) {
         self.options.extend(options.into_iter().map(Into::into));
     }
@@ -67,7 +68,8 @@ impl Node {
         let mut serve = self.program.serve(&self.data, self.http, self.peer);
         serve.args(&self.options);
         if let Some(timeout) = self.failure_timeout {
-            // A variable, because earlier releases refuse the option.
+            // Use the environment variable, because the program may be an earlier release, which would refuse the
+            // option.
             serve.env("HARK_FAILURE_TIMEOUT", format!("{}ms", timeout.as_millis()));
         }
         serve

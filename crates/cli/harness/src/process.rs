@@ -21,7 +21,7 @@ pub struct Program {
     pub path: PathBuf,
     /// A command prefix, such as `ip netns exec NAME`.
     pub wrapper: Vec<String>,
-    /// The `HARK_*` variables to pass on. All others are removed.
+    /// The names of the `HARK_*` variables that the child inherits. All other `HARK_*` variables are removed.
     pub variables: Vec<OsString>,
 }
 
@@ -29,7 +29,8 @@ pub struct Program {
 #[derive(Debug)]
 pub struct Process(pub Child);
 
-/// A process that outlives this one. It is identified by its id and start time, because ids are reused.
+/// A child process that keeps running after its parent exits. It is identified by its id and start time, because ids
+/// are reused.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DetachedProcess {
     pid: i32,

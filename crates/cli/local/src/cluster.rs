@@ -50,8 +50,8 @@ pub struct LocalNode {
     /// True if the node was removed from the cluster. The entry stays, so that `--wipe` deletes its data.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     removed: bool,
-    /// The names of the variables that were set at the node's last start. The values may be secrets, and are not
-    /// stored.
+    /// The names of the `hark serve` variables that the node inherited at its last start. The values may be secrets,
+    /// and are not stored.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     variables: Vec<String>,
 }
@@ -179,8 +179,8 @@ impl LocalCluster {
 
     fn read(dir: &Path) -> Outcome<Option<Self>> {
         let path = dir.join(FILE);
-        // A power cut could leave the state file of an earlier release empty. Treat it as missing, so that it is
-        // recreated for the existing data.
+        // An earlier release could leave the state file empty after a power cut. Treat an empty file as missing, so
+        // that it is recreated for the existing data.
         let text = files::durable::read_unless_empty(&path);
         let Some(text) = text.while_doing(format_args!("read {}", path.display()))? else {
             return Ok(None);
@@ -223,7 +223,8 @@ impl LocalCluster {
         let count = self.nodes().count();
         let created = self.content.nodes.len();
         let base = self.content.nodes.first().map(|node| node.http.port());
-        // Also accept the original size, so that the first `up` command still works after a node was removed.
+        // Also accept the original number of nodes, so that the command that created the cluster still works after a
+        // node was removed.
         let other_count = nodes.is_some_and(|nodes| ![count, created].contains(&nodes.into()));
         let other_port = base_port.is_some() && base_port != base;
         if other_count || other_port {

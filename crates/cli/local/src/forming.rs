@@ -30,7 +30,7 @@ pub async fn wait(cluster: &mut LocalCluster, timeout: Duration) -> Outcome {
         };
         if let Some(node) = cluster.nodes().find(|node| !node.is_running()) {
             // A node also exits if it was removed from the cluster. So report the exit as a failure only if a running
-            // node's status is recent enough to rule out a removal, or if no node is running.
+            // node sees a controller and a majority, and would therefore know of a removal, or if no node is running.
             let is_known = statuses.values().any(|it| is_current(&it.cluster));
             if is_known || !cluster.nodes().any(LocalNode::is_running) {
                 return Err(ended(cluster, node));

@@ -21,7 +21,8 @@ use super::{NODE_TIMEOUT, forming};
 
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(50);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time that `hark local start` waits for a responding node to be registered.
+/// The time that `hark local start` waits for a node that already serves reads to register with the cluster, after
+/// which the node accepts writes too.
 const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(5);
 const LOG_LINES: usize = 40;
 
@@ -64,7 +65,7 @@ pub(crate) async fn formed(
     out.line(&try_out(cluster, status.as_ref(), took))
 }
 
-/// Waits until a node responds, and then briefly for its registration. Then prints that the node has started.
+/// Waits until a node responds, and then briefly until it has registered with the cluster. Prints that it has started.
 pub(crate) async fn print_started(cluster: &LocalCluster, id: NodeId, out: &mut Out) -> Outcome {
     let node = cluster.node(id)?;
     let mut text = format!("started node {id} on http://{}", node.http);
@@ -192,7 +193,8 @@ pub(crate) fn ended(cluster: &LocalCluster, node: &LocalNode) -> Failure {
     ))
 }
 
-/// Lists the nodes of a newly formed cluster, and commands to try on it. `status` is that of the first node.
+/// Returns the text that lists the nodes of a newly formed cluster, and commands to try on it. `status` is the status
+/// of the first node.
 pub fn try_out(cluster: &LocalCluster, status: Option<&StatusAnswer>, took: Duration) -> String {
     let mut servers = cluster.nodes().map(|node| node.http.to_string());
     let first = servers.next().unwrap_or_default();

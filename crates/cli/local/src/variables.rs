@@ -10,7 +10,8 @@ use terminal::serve_variables;
 use user_input::settings::Settings;
 
 const TLS_ONLY: &str = "HARK_TLS_ONLY";
-/// Variables that give one node its identity, addresses and peers. The local cluster sets these itself.
+/// The variables that give one node its identity, addresses and peers. Local nodes do not inherit them, because the
+/// local cluster chooses those settings itself.
 const PER_NODE: [&str; 15] = [
     "HARK_DATA",
     "HARK_HTTP",

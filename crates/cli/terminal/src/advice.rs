@@ -31,7 +31,8 @@ const CLIENT_COMMANDS: [&str; 18] = [
 ];
 const MIB: usize = 1 << 20;
 
-/// `hark` and its connection options. This is a global, because it derives from the process arguments.
+/// The beginning of each suggested command: `hark` and the connection options. It is a global, because it derives from
+/// the process arguments.
 static INVOCATION: OnceLock<String> = OnceLock::new();
 
 /// Records the connection options of this process's command line, each as [`option`] formats it. Only the first call counts.
@@ -74,7 +75,8 @@ pub fn server_options(servers: &UrlText) -> String {
     option("server", &servers) + &user.map(|it| option("user", it)).unwrap_or_default()
 }
 
-/// Formats operands and options in an order that also works for an operand that begins with `-`.
+/// Formats the arguments of a suggested command. If an operand begins with `-`, the options come first, followed by
+/// `--` and the operands.
 pub fn arguments(operands: &[&str], options: &str) -> String {
     let words: Vec<String> = operands.iter().map(|operand| quoted(operand)).collect();
     let words = words.join(" ");
@@ -92,7 +94,7 @@ pub fn adapt(text: &str, program: &str) -> String {
     let first = parts.next().unwrap_or_default().to_owned();
     parts.fold(first, |text, rest| {
         let command = rest.split([' ', '`']).next().unwrap_or_default();
-        // `hark node recover` works on a data directory.
+        // `hark node recover` works on a data directory, so it needs no connection options.
         if CLIENT_COMMANDS.contains(&command) && !rest.starts_with("node recover") {
             format!("{text}`{program} {rest}")
         } else {

@@ -19,7 +19,7 @@ pub struct Context {
     pub program: String,
 }
 
-/// Returns the command that deletes a topic without confirmation, even if its name begins with `-`.
+/// Returns the arguments of `hark` that delete a topic without confirmation, even if its name begins with `-`.
 pub fn delete_command(name: &str) -> String {
     format!("topic delete {}", advice::arguments(&[name], "--yes"))
 }

@@ -196,8 +196,8 @@ fn next_step(error: &CallError) -> &'static str {
     };
     match error.code() {
         Some(Code::NotAuthenticated) => LOGIN_ADVICE,
-        // Suggest an ACL rule only if a permission is missing. Other `NotAuthorized` errors have other causes, and
-        // their messages already include advice.
+        // Suggest an ACL rule only if a permission is missing. The messages of all other `NotAuthorized` errors already
+        // include advice.
         Some(Code::NotAuthorized) if message.contains(" lacks ") => {
             "\nAsk an administrator for a rule that allows it. `hark acl list` shows your rules."
         }

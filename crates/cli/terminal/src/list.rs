@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Deserializer};
 
-/// The elements in one argument. An option that can be repeated is a `Vec<List<T>>`.
+/// The elements of one command-line argument, such as `a,b`. An option that can be repeated is a `Vec<List<T>>`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct List<T>(Vec<T>);
 

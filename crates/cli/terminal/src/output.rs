@@ -79,8 +79,8 @@ impl Out {
         self.flush()
     }
 
-    /// Prints a command's result as JSON or as one line of text, and flushes it. Line breaks within the text are
-    /// escaped too.
+    /// Prints a command's result as JSON or as one line of text, and flushes it. Unlike [`Self::show_text`], it also
+    /// escapes line breaks within the text.
     pub fn show_line(&mut self, value: &impl Serialize, line: &str) -> Outcome {
         self.show_text(value, || escaped(line).trim_end().to_owned())
     }
@@ -163,7 +163,7 @@ impl Table {
 }
 
 fn aligned(row: &[String], widths: &[usize]) -> String {
-    // `format!` panics at a width above 65,535.
+    // Pad by hand, because `format!` panics at a width above 65,535.
     let padding = |cell: &str, width: usize| " ".repeat(width - cell.chars().count());
     let cells = row.iter().zip(widths);
     let cells = cells.map(|(cell, &width)| cell.clone() + &padding(cell, width));
@@ -174,7 +174,7 @@ fn aligned(row: &[String], widths: &[usize]) -> String {
 /// user's connection options are added to any command that the text suggests.
 pub fn note(text: &str) {
     let text = &advice::adapt(text, advice::program());
-    // A closed standard error cannot be reported anywhere.
+    // Ignore a failed write, because there is nowhere left to report it.
     let _ = writeln!(io::stderr(), "{}", harmless(&redact::redacted(text)));
 }
 

@@ -9,7 +9,8 @@ use tokio::time::{Instant, timeout};
 
 use crate::exit::{Exit, FailureContext as _, Outcome};
 
-/// Signals within this window count as one, because a terminal and a wrapper script may both deliver the same Ctrl-C.
+/// The time after a first signal in which [`StopSignal::again`] ignores further ones. A terminal and a wrapper script
+/// may both deliver the same Ctrl-C.
 const DUPLICATE_WINDOW: Duration = Duration::from_millis(500);
 
 const HANGUP: &str = "SIGHUP";
@@ -61,8 +62,8 @@ impl StopSignal {
         })
     }
 
-    /// Waits for the first signal. A second signal exits the process at once, which loses no acknowledged data. A
-    /// repeated SIGHUP is ignored, because a closing terminal may send several.
+    /// Waits for the first signal. A second signal exits the process at once, which loses no acknowledged data. SIGHUP
+    /// never counts as the second signal, because a closing terminal may send several.
     pub async fn received(mut self) {
         let name = self.next().await;
         tracing::info!(signal = name, "stopping; a second signal stops at once");

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 use model::Timestamp;
 pub use system::rfc3339;
 
-/// Formats a duration with its two largest units: `3d 4h`, `12m 5s`, `0s`.
+/// Formats a duration with its two largest non-zero units: `3d 4h`, `12m 5s`. Less than a second is `0s`.
 pub fn rough(duration: Duration) -> String {
     let seconds = duration.as_secs();
     let units = [("d", 86_400), ("h", 3_600), ("m", 60), ("s", 1)];

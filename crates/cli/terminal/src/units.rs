@@ -13,8 +13,8 @@ use crate::output::note;
 #[serde(try_from = "Scalar")]
 pub struct Span(pub Duration);
 
-/// A [`Span`] after which data is deleted. It records whether the unit was ambiguous, such as `M`, because the user may
-/// have meant a longer time.
+/// A [`Span`] after which data is deleted. It records whether the user may have meant a longer time: `6M` is six
+/// minutes, not months, and `7` is seven seconds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Scalar")]
 pub struct Retention {
@@ -23,7 +23,8 @@ pub struct Retention {
     unclear_unit: Option<&'static str>,
 }
 
-/// A size in bytes, written as a whole number, optionally followed by `B`, `KB`, `MB`, `GB`, `KiB`, `MiB` or `GiB`.
+/// A size in bytes, written as a whole number, optionally followed by `B`, `KB`, `MB`, `GB`, `KiB`, `MiB`, `GiB` or
+/// `TiB`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "Scalar")]
 pub struct Size(pub u64);

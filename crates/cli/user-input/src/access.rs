@@ -124,8 +124,10 @@ impl AccessOptions {
         })
     }
 
-    /// Returns the login method with the highest precedence. A user and a password rank by the higher of their two
-    /// origins. A client certificate never overrides a token or password, because it may be meant for a proxy.
+    /// Returns the login method with the highest precedence, and the origin of its settings.
+    ///
+    /// A password login needs two settings, the user and the password, and has the higher of their origins. A client
+    /// certificate never overrides a token or password, because it may be meant for a proxy.
     fn choose(&self, variables: &Variables) -> Option<(Origin, Method)> {
         let Origins {
             user,
@@ -170,7 +172,7 @@ impl AccessOptions {
         }
     }
 
-    /// Returns the login of the user, or the file from which to read it.
+    /// Returns either the login of `--user` with its password, or the file that has the password. May prompt for it.
     fn password(
         &self,
         variable: Option<SecretText>,

@@ -1,4 +1,4 @@
-//! Reads files that users edit: settings, fleet files and maps of nodes.
+//! Reads files that users edit: settings files, fleet files and peers files.
 //!
 //! Such a file may contain secrets, or the user may have passed the path of a secret file by mistake. So errors give a
 //! position, and never quote the line.
@@ -10,7 +10,8 @@ use redact::SecretRegistry;
 use serde::de::DeserializeOwned;
 use toml::{Table, Value};
 
-/// The maximum file size. A larger file was probably passed by mistake: even a map of a thousand nodes has only 50 KB.
+/// The maximum file size. A larger file was probably passed by mistake: even a peers file of a thousand nodes has only
+/// 50 KB.
 const BYTES_MAX: usize = 1 << 20;
 
 /// Reads a file in any common encoding, and parses its text. The caller adds the name of the file to an error.

@@ -101,7 +101,7 @@ impl fmt::Debug for Invitation {
     }
 }
 
-/// Writes the table `[serve]` of a settings file.
+/// Formats `serve` as the table `[serve]` of a settings file.
 pub fn settings_text(serve: &Table) -> String {
     let line = |(name, value): (&String, _)| Some(format!("{} = {}\n", key(name), literal(value)?));
     format!(
@@ -110,7 +110,7 @@ pub fn settings_text(serve: &Table) -> String {
     )
 }
 
-/// Writes the kinds of values that settings have.
+/// Formats a setting's value as TOML. Returns `None` for a float, a date or a table, which no setting uses.
 fn literal(value: &Value) -> Option<String> {
     match value {
         Value::String(text) => Some(quoted(text)),

@@ -60,7 +60,7 @@ impl PeersFile {
         Some((id, address))
     }
 
-    /// Returns the name as the file spells it.
+    /// Returns `name` in the upper and lower case in which the file has it, or unchanged if there is no single match.
     pub fn spelling<'a>(&'a self, name: &'a str) -> &'a str {
         spelling(name, self.nodes.keys().map(String::as_str))
     }
@@ -122,7 +122,7 @@ impl<'de> Visitor<'de> for FileVisitor {
     }
 }
 
-/// `["host", port]`, or `"host:port"`.
+/// One node's address in the file: `["host", port]`, or `"host:port"`.
 struct Entry(PeerAddress);
 
 impl<'de> Deserialize<'de> for Entry {

@@ -80,7 +80,7 @@ impl Autocomplete for Suggestions {
     }
 }
 
-/// Converts the result of a prompt. Ctrl-C and Escape become [`Exit::Interrupted`].
+/// Converts the result of a prompt. Ctrl-C and Escape become [`Failure::interrupted`].
 fn answered<T>(answer: Result<T, InquireError>) -> Outcome<T> {
     answer.map_err(|error| match error {
         InquireError::OperationInterrupted | InquireError::OperationCanceled => {

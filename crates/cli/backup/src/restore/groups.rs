@@ -16,7 +16,7 @@ const GROUPS_AT_ONCE: usize = 32;
 const COMMITS_PER_CALL: usize = 1_000;
 
 pub(super) struct Relocation {
-    /// The restored links (each topic and its predecessors), by their ids in the backup.
+    /// The restored topics and their predecessors (together called links), by their ids in the backup.
     links: SortedMap<TopicId, NewLink>,
     /// True if the target is the cluster that was backed up. Topics that are not restored may then still exist under
     /// their old ids.
@@ -100,9 +100,10 @@ impl Relocation {
                 index,
             };
 
-            // The origin logs of a gossip topic are restored as partitions. An origin log without a commit is read from
-            // its start, whereas a partition without a commit is read from the start position (`from`). So each of
-            // these partitions first gets a commit at offset 0.
+            // The origin logs of a gossip topic are restored as partitions. A group reads an origin log without a
+            // commit from its start, but a partition without a commit from the group's `from` position, which may skip
+            // messages. So each of these partitions first gets a commit at offset 0, which a saved commit then
+            // overwrites.
             if link.mode == Mode::Gossip && seen.insert(link.id) {
                 let unread = |partition| {
                     (
@@ -136,7 +137,7 @@ impl Relocation {
     }
 }
 
-/// Returns the number of groups and queues that were restored.
+/// Stores groups and queues in the cluster. Returns how many were restored.
 pub(super) async fn restore(transport: &dyn Transport, groups: Vec<SavedGroup>) -> Outcome<usize> {
     let stored = stream::iter(groups.into_iter().flat_map(parts)).map(|group| async move {
         let name = group.name.clone();

@@ -14,14 +14,14 @@ use wire::mqtt::{DEFAULT_TOPIC, RETAINED_SUFFIX};
 
 use crate::selector_of;
 
-/// The number of topics that an error names.
+/// The maximum number of topic names in one error message or note.
 const NAMED_MAX: usize = 10;
 /// The allowance for clock skew. A backup run may get its timestamps from different nodes.
 const CLOCK_SKEW_MAX: Duration = Duration::from_secs(10);
 
 pub(super) struct SelectedTopic<'a> {
     pub(super) copied: &'a CopiedTopic,
-    /// The name in the cluster.
+    /// The name under which the topic is restored. It differs from the saved name if `--as` is given.
     pub(super) name: TopicName,
     /// True if an earlier, interrupted restore has already begun this topic.
     pub(super) is_resumed: bool,
@@ -99,8 +99,9 @@ fn companion_of<'a>(manifest: &'a Manifest, of: &CopiedTopic) -> Option<&'a Copi
     companions.min_by_key(|it| it.copied.as_millis().abs_diff(of.copied.as_millis()))
 }
 
-/// Returns the selected topics that remain to be restored. Fails if the cluster already has one of them. A topic that
-/// an interrupted restore has completed is skipped instead of causing that failure.
+/// Returns the selected topics that remain to be restored. Fails if the cluster already has one of them.
+///
+/// The exception is a resumed restore, which skips the topics that were already restored completely.
 pub(super) fn missing_in<'a>(
     cluster: &ClusterSummary,
     mut selected: Vec<SelectedTopic<'a>>,

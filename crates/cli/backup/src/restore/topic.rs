@@ -1,4 +1,8 @@
-//! Creates one hidden topic, and fills it with its records and delayed messages.
+//! Creates one topic, and fills it with its records and delayed messages. The topic stays hidden from clients until the
+//! whole restore finishes.
+//!
+//! A topic and its predecessors, which hold its records from before a change of mode or partitions, are called *links*.
+//! Each link is restored under a new id.
 
 use archive::contents::{DelayedMessage, SavedLog};
 use archive::{AppendLogRequest, CopiedLog, Request, Response};
@@ -15,7 +19,8 @@ use super::{AT_ONCE, Run};
 
 pub(super) struct RestoredTopic<'a> {
     pub(super) selected: &'a SelectedTopic<'a>,
-    /// The new id of each saved link, that is, of the topic's predecessors and the topic itself.
+    /// The new id of each saved link, oldest first. For a gossip topic one more id follows: that of the empty link that
+    /// accepts new records.
     pub(super) links: Vec<TopicId>,
     /// The id of the last link, which is the one that the topic's name refers to.
     pub(super) current: TopicId,
@@ -29,7 +34,7 @@ pub(super) struct NewLink {
 }
 
 impl RestoredTopic<'_> {
-    /// Returns each restored link, with its old id.
+    /// Returns each restored link, with the id that it has in the backup.
     pub(super) fn new_links(&self) -> impl Iterator<Item = (TopicId, NewLink)> {
         let saved = self.selected.copied.topic.links.iter();
         saved.zip(&self.links).map(|(link, &id)| {
@@ -95,7 +100,7 @@ impl Run {
     pub(super) async fn begin(&self, selected: &SelectedTopic<'_>) -> Outcome<Vec<TopicId>> {
         let mut topic = Box::new(selected.copied.topic.clone());
         if topic.name != selected.name {
-            // A renamed copy drops the MQTT claim, which would overlap the claim of the original topic.
+            // A renamed topic drops its claim to MQTT topic names, because the original topic may claim the same names.
             (topic.properties).retain(|(name, _)| name != catalog::MQTT_CLAIM_PROPERTY);
         }
         topic.name = selected.name.clone();
@@ -174,7 +179,7 @@ impl Run {
         Ok(())
     }
 
-    /// Returns the log's new end.
+    /// Appends batches to a log, and returns its new end. Fails if the log has lost records that were appended earlier.
     async fn append(&self, append: AppendLogRequest) -> Outcome<Offset> {
         let last = append.batches.last().map(Batch::next_offset);
         let index = append.log.index;

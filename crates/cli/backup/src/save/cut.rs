@@ -1,5 +1,6 @@
-//! Takes a consistent cut: pauses transaction commits, reads the groups, and records which transactions each log
-//! contains at that moment.
+//! Takes a consistent *cut*, so that a backup has each transaction completely or not at all.
+//!
+//! It pauses transaction commits, reads the groups, and records the end offset and the open transactions of each log.
 
 use std::time::Duration;
 
@@ -17,11 +18,13 @@ use super::Run;
 /// restart of a node. Commits are not paused for most of that time.
 const ATTEMPTS: usize = 12;
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
-/// The time that reading the groups may take while commits are paused.
+/// The time above which a read of the groups counts as slow. After two slow reads, the next attempt reuses the groups
+/// that were already read, so that it can finish before the pause of commits expires.
 const GROUPS_TIME_MAX: Duration = Duration::from_secs(2);
 
 impl Run {
-    /// Reads the groups and the cut. There is no cut if the cluster has never had a transaction, or cannot pause commits.
+    /// Reads the groups and the cut. There is no cut if the cluster has never had a transaction or cannot pause
+    /// commits, or if all attempts fail. Only failed attempts are reported as a problem.
     pub(super) async fn read_groups_at_cut(
         &self,
     ) -> Outcome<(Vec<SavedGroup>, Option<TransactionCutoff>)> {

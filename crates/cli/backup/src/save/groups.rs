@@ -13,8 +13,8 @@ use terminal::exit::Outcome;
 use super::{AT_ONCE, Run};
 
 impl Run {
-    /// Reads all groups and queues. If a coordinator is unavailable, each group that no other coordinator has listed
-    /// keeps its state from the last run.
+    /// Reads all groups and queues. If a coordinator is unavailable, adds the groups of the last backup that no
+    /// coordinator has listed now, because they may belong to the unavailable one.
     pub(super) async fn read_groups(&self) -> Outcome<Vec<SavedGroup>> {
         let reads =
             stream::iter(0..GROUPS_PARTITIONS).map(|it| self.read_partition(PartitionIndex(it)));

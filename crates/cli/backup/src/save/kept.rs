@@ -1,6 +1,8 @@
-//! Keeps data that may have been removed from the cluster by mistake, until `--prune` is given. Two kinds of data are
-//! kept: a deleted topic, and the last state of a topic that has since lost records for a reason other than its usual
-//! retention. Such a state shares its files with the topic's current state.
+//! Keeps data that may have been removed from the cluster by mistake, until `--prune` is given.
+//!
+//! A *state* is a topic as one backup run has copied it. The backup keeps the last state of a deleted topic. It also
+//! keeps the state from before a topic lost records other than by its usual retention, or changed its retention
+//! settings. An earlier state shares its files with the topic's current state.
 //!
 //! Some clients, such as Kafka Streams, delete records all the time, so the number of states of one topic is limited.
 
@@ -13,11 +15,13 @@ use super::Run;
 use super::topic::logs_of;
 use crate::selector_of;
 
-/// The number of a topic's latest states that are kept. Of its earlier states, only the one with the most records is kept.
+/// The number of a topic's earlier states that are kept because they are the most recent. Of the states before those,
+/// only the one with the most records is kept.
 const LATEST_STATES: usize = 2;
 
 impl Run {
-    /// Returns the topic states of the last run that must be kept in addition to the `current` ones.
+    /// Returns the topic states of the last run that must be kept in addition to the `current` ones. All are marked as
+    /// deleted, so that a restore includes them only on request.
     pub(super) fn states_to_keep(&self, current: &[CopiedTopic]) -> Vec<CopiedTopic> {
         let current = SortedMap::from_iter(current.iter().map(|it| (it.topic.id(), it)));
         let mut kept = Vec::new();
@@ -72,8 +76,8 @@ impl Run {
     }
 }
 
-/// Keeps the latest states of each topic, which come first in `states`. Of its other states, keeps only the one with
-/// the most records.
+/// Keeps the first [`LATEST_STATES`] states of each topic in `states`, which are its most recent. Of its other states,
+/// keeps only the one with the most records.
 fn thin_out(states: &mut Vec<CopiedTopic>) {
     let mut places = SortedMap::<_, Vec<usize>>::new();
     for (at, state) in states.iter().enumerate() {

@@ -15,8 +15,8 @@ use terminal::exit::Outcome;
 use super::Run;
 
 impl Run {
-    /// Copies all sessions into files. If a coordinator is unavailable, each session that no other coordinator has
-    /// listed keeps its state from the last run.
+    /// Copies all sessions into files. If a coordinator is unavailable, adds the sessions of the last backup that no
+    /// coordinator has listed now, because they may belong to the unavailable one.
     pub(super) async fn copy_sessions(&self) -> Outcome<Vec<DataFile>> {
         let mut files = Vec::new();
         let mut pending = Vec::new();

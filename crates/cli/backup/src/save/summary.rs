@@ -17,7 +17,7 @@ pub(super) struct Summary {
     records: u64,
     bytes: u64,
     pub(super) copied_bytes: u64,
-    /// The nodes whose unsent gossip messages the backup lacks.
+    /// The nodes that did not answer. They may hold messages of gossip topics that the backup lacks.
     unreachable_nodes: Vec<u16>,
     /// The ways in which the backup is incomplete or inconsistent.
     pub(super) problems: Vec<String>,

@@ -91,8 +91,10 @@ impl Run {
         })
     }
 
-    /// Describes a topic. If partitions are unavailable, retries for the duration of a failover, and then accepts a
-    /// description without them.
+    /// Describes a topic. If partitions have no leader, retries for up to `--retry-for`, and then accepts a description
+    /// that marks them as unavailable.
+    ///
+    /// With `is_past_open`, the end offsets include the records of open transactions.
     async fn describe(
         &self,
         name: &TopicName,
@@ -106,7 +108,7 @@ impl Run {
         };
 
         let response = match client.call(&request(false)).await {
-            // Release 0.3.0 does not know the request.
+            // A node of release 0.3.0 does not know `DescribeState`, so fall back to the older requests.
             Err(error) if error.code() == Some(ErrorCode::InvalidRequest) => {
                 if is_past_open {
                     client.call(&Request::DescribePastOpen(name.clone())).await
@@ -136,7 +138,7 @@ impl Run {
     }
 }
 
-/// Returns the files and the extent of each log.
+/// Returns the backup files and the offset range of each log of a topic.
 pub(super) fn logs_of(
     topic: Option<&CopiedTopic>,
 ) -> SortedMap<model::PartitionId, (&CopiedLog, &SavedLog)> {

@@ -18,7 +18,7 @@ use super::logins::{LoginLimiter, Permit};
 use crate::file::Host;
 use crate::step::Step;
 
-/// Defaults, which the options of a host override.
+/// The default options of `ssh`. A host's own options override them.
 const OPTIONS: [&str; 7] = [
     "BatchMode=yes",
     "ConnectTimeout=10",
@@ -36,7 +36,7 @@ const LINE_BYTES_MAX: u64 = 1 << 20;
 const LOGIN_OUTPUT_BYTES_MAX: usize = 1 << 16;
 /// The exit code of `ssh` when `ssh` itself fails or loses its connection.
 const SSH_FAILED: i32 = 255;
-/// Time after which a pending login stops counting towards the limit on concurrent logins.
+/// The time after which a pending login releases its [`Permit`], so that slow hosts do not delay the other logins.
 const PERMIT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for a login, including the user's profile.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(60);
@@ -52,7 +52,8 @@ const DROPPED: [&str; 6] = [
     "Session open refused",
     "MaxStartups",
 ];
-/// The messages of permanent failures at a jump host. `ssh` prints them together with one of the [`DROPPED`] messages.
+/// The messages of permanent failures, which are not retried. If such a failure occurs at a jump host, `ssh` also
+/// prints one of the [`DROPPED`] messages, so this list takes precedence.
 const FINAL: [&str; 8] = [
     "Permission denied",
     "authentication failures",

@@ -11,7 +11,7 @@ use terminal::output::note;
 
 use crate::prompt::{is_interactive, prompt_password};
 
-/// Room for the longest token in UTF-16.
+/// The maximum size of a file with a secret. It has room for the longest token, even if the file is encoded in UTF-16.
 const FILE_BYTES_MAX: u64 = 2 * JWT_BYTES_MAX as u64 + 16;
 
 /// Reads a new password from a file, or prompts for it twice.
