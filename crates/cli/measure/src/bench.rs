@@ -137,7 +137,8 @@ pub fn run(args: BenchArgs, settings: &Settings) -> Outcome {
     Ok(())
 }
 
-/// Returns the server to measure. Only the command line can name one, because a benchmark fills its disk.
+/// Returns the server to measure, or `None` to measure this machine. Only `--server` on the command line counts, and
+/// not a variable or the settings file, because a benchmark fills the server's disk.
 fn target(what: &Benchmark, settings: &Settings) -> Outcome<Option<ServerUrl>> {
     let Some(server) = &settings.server_on_command_line else {
         if ![SERVER_DEFAULT, SERVER_DEFAULT_WITH_TLS].contains(&settings.server.exposed()) {

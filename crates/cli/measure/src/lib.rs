@@ -1,6 +1,6 @@
 //! The commands that measure and check Hark: `hark load`, `verify`, `analyze`, `bench` and `simulate`.
 //!
-//! This crate is not optimised, so per-message work belongs in [`traffic`].
+//! This crate is compiled without optimisation even in release builds, so per-message work belongs in [`traffic`].
 
 pub mod analyze;
 pub mod bench;

@@ -158,8 +158,8 @@ async fn begin(args: &LoadArgs, log: Log, client: &Client, routes: &Routes) -> O
     Ok(run)
 }
 
-/// Fixes the receivers' start positions, then runs senders and receivers. Receivers are assigned nodes from the end
-/// of the list, and still finish their checks if a sender fails.
+/// Resolves the receivers' start positions, then runs senders and receivers. Receivers are assigned nodes from the end
+/// of `routes.receivers`, and still finish their checks if a sender fails.
 async fn send_and_receive(run: &LoadRun, args: &LoadArgs, routes: &Routes) -> Outcome {
     let nodes = &routes.receivers;
     let last = nodes.len().saturating_sub(1);

@@ -120,7 +120,7 @@ struct Message {
     last_ms: u64,
     /// The most hops that the message took to reach any node.
     hops: u32,
-    /// Transmissions per delivery, minus one.
+    /// Transmissions per node reached, minus one. It is 0 if no transmission was redundant.
     redundancy: f64,
     /// Highest number of transmissions by one node.
     busiest: u64,

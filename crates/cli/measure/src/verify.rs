@@ -98,8 +98,8 @@ async fn verify(args: VerifyArgs, plan: Option<Plan>, mut context: Context) -> O
     }
 }
 
-/// Deletes the run's group and topics. If the topics are kept, a queue is kept too, because it holds the evidence of
-/// the run.
+/// Deletes the run's group and, unless `is_kept`, its topics. With `--queue` the group is a queue, which is kept with
+/// the topics, because the state of its jobs helps to investigate a problem.
 async fn clean_up(args: &VerifyArgs, name: &str, is_kept: bool, context: &Context) {
     if args.queue && is_kept {
         note(&format!("hark: the queue {name} is still there"));
@@ -186,7 +186,8 @@ fn layout(args: &VerifyArgs, plan: Option<&Plan>, nodes: &[Node], topic: &TopicA
         partitions: args.partitions_to_choose(),
         is_gossiped: args.is_gossiped(),
         replication_factor: if args.is_gossiped() {
-            // The run reads a gossip topic through every node, so every node holds a replica.
+            // A node receives the messages of a gossip topic while the topic is read on it. The run reads through every
+            // node, so every node holds a replica.
             u16::try_from(nodes.len()).unwrap_or(u16::MAX)
         } else {
             topic.replication_factor
@@ -262,7 +263,7 @@ async fn read(
     Ok(())
 }
 
-/// Creates a checker for each named reader and logs the reader.
+/// Creates a checker for each named reader, and writes a `Receiver` event for the reader to the event log.
 fn checks(
     run: &Run,
     reading: ReaderKind,

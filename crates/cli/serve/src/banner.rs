@@ -1,4 +1,4 @@
-//! The banner that `hark serve` prints once the node is registered.
+//! The banner that `hark serve` prints once the node is registered in the cluster's catalog.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -64,8 +64,8 @@ impl Banner {
     pub(crate) fn new(plan: &NodePlan, node: &Node) -> Self {
         let own = &node.own;
         let member = node.member;
-        // With TLS, use the host name that the certificate covers. Without TLS, use an IP address, because clients
-        // send credentials in clear only to a local address.
+        // With TLS, keep the configured host name, if there is one, because the certificate must match it. Without TLS,
+        // use an IP address, because clients send credentials unencrypted only to a local address.
         let http = match plan.access.tls {
             Some(_) => plan.http.with_port(own.http.port()).local_url(true),
             None => local_url(own.http, false),
@@ -211,7 +211,8 @@ Hark {version}{name}
         self.advertised_http.as_ref().unwrap_or(&self.http)
     }
 
-    /// Returns the addresses to give to Kafka or MQTT clients: `address`, and the advertised client address if that differs.
+    /// Returns the addresses to give to Kafka or MQTT clients: `address`, and also the address of `--advertise-http` if
+    /// that differs. The main client port serves all protocols.
     fn or_client_port(&self, address: &str) -> String {
         let advertised = self.advertised_http.as_ref();
         match advertised.and_then(|url| url.split_once("://")) {

@@ -15,8 +15,10 @@ use crate::ServeOptions;
 use crate::exit_code::failure;
 use crate::plan::{DATA_DEFAULT, KeyVariables, plan};
 
-/// Creates the data directory early, because the log file needs it. If the directory already exists and other users can
-/// read it, it is made private if it is empty. If it is not empty, a warning is printed.
+/// Creates the data directory before the node starts, because the log file needs it.
+///
+/// If the directory exists and other users can access it, it is made private, provided that it is empty and belongs to
+/// this user. Otherwise a warning is printed.
 pub(crate) fn create_directory(data: &Path) -> Outcome {
     storage::directory(data).map_err(failure)?;
     let closed = files::text::close_to_others(data);

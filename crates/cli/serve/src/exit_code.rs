@@ -16,7 +16,8 @@ use terminal::text::quoted;
 use crate::invitation::FOLDER;
 use crate::plan::with_passphrase_advice;
 
-/// Chooses the exit code. systemd restarts the node after every code except [`Exit::Config`].
+/// Converts a node's error to an exit code and a message. The shipped systemd unit restarts the node after every
+/// failure except [`Exit::Config`].
 pub(crate) fn failure(error: StartError) -> Failure {
     use StartError::*;
     let exit = match &error {
@@ -74,8 +75,11 @@ fn message(error: &StartError) -> String {
     }
 }
 
-/// Rewords an error about the node's id if the node was started with an invitation. The user of such a node has given
-/// neither `--id` nor `--cluster-dir`, so the message refers to the invitation instead.
+/// Rewords an error about the node's id for a node that was started with an invitation. Returns `None` for other
+/// errors.
+///
+/// The id of such a node comes from its invitation, so the usual advice about `--id` and `--cluster-dir` would not
+/// help.
 pub(crate) fn of_invited_node(error: &StartError) -> Option<Failure> {
     let another = "get another invitation with `hark node invite`";
     let message = match error {
@@ -108,7 +112,8 @@ const fn store_exit(error: &StoreError) -> Exit {
     }
 }
 
-/// Like [`failure`], but also suggests `hark export` if the operator might empty a directory that holds records.
+/// Like [`failure`], but also suggests `hark export` if the error might lead the operator to empty a data directory
+/// that holds records.
 pub(crate) fn with_export(error: StartError, data: &Path, key_file: Option<&Path>) -> Failure {
     let is_at_risk = invites_wipe(&error) && data.join("hark.db").is_file();
     let invited = of_invited_node(&error).filter(|_| data.join(FOLDER).is_dir());

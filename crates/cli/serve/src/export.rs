@@ -1,7 +1,7 @@
 //! `hark export`: prints or republishes the messages in the data directory of a stopped node.
 //!
-//! It rescues data from directories that no cluster accepts any more: old copies, and those of removed or replaced
-//! nodes.
+//! It rescues messages from data directories that no cluster accepts any more: an outdated copy of a node's directory,
+//! or the directory of a removed or replaced node.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -81,7 +81,8 @@ async fn export(args: ExportArgs, settings: &Settings, serve: ServeOptions) -> O
     let client = settings.client()?;
     let mut out = Out::new(settings.format)?;
     let mut has_published = false;
-    // Topics with the same name are adjacent in the list.
+    // Several stored topics can have the same name, such as a topic from before and after a change of mode. The list is
+    // sorted by name, so they are adjacent.
     for topics in topics.chunk_by(|a, b| a.name() == b.name()) {
         let Some(name) = topics.first().map(|topic| topic.name().clone()) else {
             continue;

@@ -1,7 +1,8 @@
 //! Accepts an invitation, and reads its settings again at later starts.
 //!
-//! An invitation is unpacked into a draft folder and validated as with `--check`. The draft becomes the folder
-//! `invitation/` of the data directory only if it is valid, so a refused invitation changes nothing. The key for
+//! An invitation is a file from `hark node invite` with the certificates and settings that a node needs to join a
+//! cluster. It is unpacked into a draft folder and validated as with `--check`. The draft becomes the folder
+//! `invitation/` of the data directory only if it is valid, so a refused invitation changes no settings. The key for
 //! encryption at rest is never unpacked, because it must not be stored with the records.
 
 pub(crate) mod own;
@@ -87,8 +88,8 @@ pub(crate) fn unaccepted(given: &ServeOptions) -> Outcome<Option<(PathBuf, Invit
     };
     let accepted = fs::read_to_string(given.data_directory().join(FOLDER).join(CERTIFICATE)).ok();
     let is_missing = path.try_exists().is_ok_and(|exists| !exists);
-    // A system service still starts with `--join` after the invitation file has been deleted, so a missing file is not
-    // an error.
+    // The user may delete the file once it is accepted, while a service's command line still has `--join`. So a missing
+    // file is not an error then.
     if is_missing && accepted.is_some() {
         return Ok(None);
     }
@@ -118,7 +119,8 @@ async fn read_member(data: &Path) -> Outcome<Option<Member>> {
     }
 }
 
-/// Fails unless the invitation is for the same cluster and node id as the data directory, as a renewed invitation is.
+/// Fails unless the invitation is for the same cluster and node id as the data directory. A directory that already
+/// belongs to a node accepts only a new invitation for that same node.
 fn check_member(invitation: &Invitation, member: Member, data: &Path) -> Outcome {
     let cluster = invitation.cluster.as_ref();
     let cluster = cluster.and_then(|it| it.parse::<ClusterId>().ok());
@@ -137,7 +139,7 @@ fn check_member(invitation: &Invitation, member: Member, data: &Path) -> Outcome
 }
 
 impl PendingInvitation {
-    /// Unpacks the invitation from the file `path` below `parent`.
+    /// Unpacks `invitation`, which was read from the file `path`, into a new draft folder in `parent`.
     pub(crate) fn new(
         parent: &Path,
         path: &Path,
@@ -190,7 +192,8 @@ impl PendingInvitation {
             .map_err(|it| of_invited_node(&it).unwrap_or_else(|| failure(it)))
     }
 
-    /// Makes the draft the accepted invitation. Deletes an earlier one, and the drafts of interrupted attempts.
+    /// Moves the draft into place as the accepted invitation. Deletes the previously accepted invitation, and drafts
+    /// that interrupted attempts have left behind.
     fn accept(self, data: &Path) -> Outcome {
         let draft = self.0.path();
         let folder = data.join(FOLDER);

@@ -84,7 +84,7 @@ fn filter(text: &str) -> Result<Targets, String> {
 
         targets = match module.split("::").next() {
             Some("") => targets.with_default(level),
-            // In release 0.2, the modules of `node` and `terminal` were in the crate `hark`.
+            // For compatibility with existing filters, `hark` stands for the crates `node` and `terminal`.
             Some("hark") => targets
                 .with_target("node", level)
                 .with_target("terminal", level),
@@ -103,8 +103,8 @@ fn filter(text: &str) -> Result<Targets, String> {
     Ok(targets)
 }
 
-/// Returns the paths that `broker::SERVICE` may stand for: a service is a module of `broker`, a crate of its own, or a
-/// module of such a crate.
+/// Returns the log targets that a filter for `broker::SERVICE` must cover. A service of the broker is a module of
+/// `broker`, a crate `broker_SERVICE`, or a module of one of the other `broker_*` crates.
 fn broker_modules(module: &str) -> impl Iterator<Item = String> {
     let crates = ["broker::", "broker_"].into_iter().chain([
         "broker_partitions::",

@@ -61,8 +61,10 @@ pub(crate) fn mqtt(
     listeners("mqtt", values, default_address(MQTT_PORT_DEFAULT, has_http))
 }
 
-/// Returns the default address of an extra port. With `--http` there is no default, so that an upgraded node does not
-/// take the port of another broker.
+/// Returns the default address of an extra port. There is none if the user has set the client address, with `--http`,
+/// `--host` or `--port`.
+///
+/// Otherwise, upgrading a configured node could open a port that a Kafka or MQTT broker on the same machine needs.
 fn default_address(port: u16, has_http: bool) -> Option<ListenAddress> {
     // `localhost` binds both loopback addresses. kcat exits if the first address of `localhost` refuses its connection.
     (!has_http).then(|| ListenAddress::Name("localhost".to_owned(), port))

@@ -19,8 +19,8 @@ pub struct ProcessPorts {
 }
 
 impl ProcessPorts {
-    /// Reads the ports of a node of any release. Fails if the process does not exist, cannot be inspected by this user,
-    /// or has no peer port.
+    /// Reads the ports of a running node, whichever version of Hark it runs. Fails if the process does not exist,
+    /// cannot be inspected by this user, or has no peer port.
     pub fn of(pid: u32) -> io::Result<Self> {
         let files = fs::read_dir(format!("/proc/{pid}/fd"))?;
         let descriptors = SortedMap::from_iter(files.flatten().filter_map(|file| {

@@ -83,7 +83,8 @@ fn run(given: &ServeOptions, format: Format) -> Outcome {
                 plan.http = plan.http.with_port(client_port);
             }
             outcome => {
-                // Do not wait for an interrupted recovery: exiting during it is as safe as a crash.
+                // A signal may have interrupted the store's recovery, which still runs on a blocking thread. Do not
+                // wait for it: exiting during recovery is as safe as a crash.
                 runtime.shutdown_background();
                 return match outcome? {
                     Ok(NodeExit::Stopped(outcome)) => outcome,

@@ -14,7 +14,7 @@ use user_input::peers_file::without_brackets;
 use crate::ServeOptions;
 use crate::plan::{DATA_DEFAULT, HTTP_DEFAULT};
 
-/// The number of binary digits in the ids of the hypercube that `--node_id` implies.
+/// The number of binary digits in a `--node_id` that implies a local cluster of the eight nodes 000 to 111.
 const DIMENSIONS: usize = 3;
 
 /// The two parts of an address to listen on.
@@ -68,7 +68,10 @@ impl ServeOptions {
         Ok(())
     }
 
-    /// Applies `--host` and `--port` to the client address, whatever its source.
+    /// Applies `--host` and `--port` to the client address, which may come from `--http`, a variable, a file or the
+    /// default.
+    ///
+    /// With `--cluster-dir` and no peers file, `--host` is also the default for `--advertise`.
     pub(crate) fn apply_host_and_port(&mut self) -> Outcome {
         if self.address.host.is_none() && self.address.port.is_none() {
             return Ok(());
@@ -133,7 +136,9 @@ impl ServeOptions {
         Ok(())
     }
 
-    /// Gives `--node_id 011 --port 5558` its peers: the nodes 000 to 111 on the ports 5555 to 5562 of this machine.
+    /// Derives the peers from a three-digit binary `--node_id` and `--port`, if no peers are given.
+    ///
+    /// For example, `--node_id 011 --port 5558` implies the nodes 000 to 111 on the ports 5555 to 5562 of this machine.
     fn imply_hypercube(&mut self) {
         let has_sources =
             !self.peers.is_empty() || self.peers_file.is_some() || self.discovery.is_some();

@@ -12,12 +12,13 @@ use terminal::serve_variables;
 
 use crate::ServeOptions;
 
-/// The settings that were given, by their long option without the dashes.
+/// The places where settings were given: the command line, the environment, or a settings file. A setting is named by
+/// its long option without the dashes.
 #[derive(Debug, Clone, Default)]
 pub struct Sources {
     typed: Vec<String>,
     variables: Vec<String>,
-    /// In order of precedence.
+    /// Each settings file with the keys that it sets, in order of precedence.
     files: Vec<(PathBuf, Vec<String>)>,
     /// The settings that name a file, with its path. An error about a file mentions the path instead of the option.
     paths: Vec<(&'static str, PathBuf)>,
@@ -85,7 +86,7 @@ impl Sources {
         Failure::new(failure.exit, message)
     }
 
-    /// Returns the settings that come from a variable or from the file, each with a description of that source.
+    /// Returns the settings that come from a variable or from a file, each with a description of that source.
     fn untyped(&self) -> Vec<(String, String)> {
         let variables = self.variables.iter().map(|variable| {
             let name = option_name(variable.trim_start_matches("HARK_"));

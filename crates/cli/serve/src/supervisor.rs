@@ -63,7 +63,7 @@ mod tests {
         }
     }
 
-    /// One test, because the hook belongs to the process.
+    /// All cases are in one test, because the panic hook is global to the process.
     #[tokio::test]
     async fn only_a_panic_outside_a_request_ends_the_node() {
         let requests = async {

@@ -2,8 +2,8 @@
 //! share one thread. [`mod@bench`] has the timed loops of `hark bench`.
 //!
 //! The commands themselves are in the crate `measure`, which is compiled without optimisation. An `async fn` is
-//! compiled in the crate that awaits it, so the loops here return boxed futures to be compiled, and optimised, in this
-//! crate.
+//! compiled in the crate that awaits it, so it would not be optimised either. The hot loops here return boxed futures
+//! instead, which are compiled and optimised in this crate.
 
 pub mod bench;
 pub mod histogram;
@@ -44,7 +44,7 @@ pub struct Traffic {
     pub began: Instant,
     /// `began` in microseconds since the Unix epoch.
     began_at: u64,
-    /// The senders' deadline. An interrupt moves it to the current time.
+    /// The time at which the senders stop generating messages. An interrupt moves it to the current time.
     pub ends: Cell<Instant>,
     pub is_interrupted: Cell<bool>,
     /// The time at which the last sender finished.
@@ -78,7 +78,7 @@ impl Traffic {
         self.began_at + micros(self.began.elapsed())
     }
 
-    /// Converts a timestamp from [`Self::now`] to an offset from the start of the run.
+    /// Converts a timestamp from [`Self::now`] to the time since the start of the run.
     pub const fn after(&self, time: u64) -> Duration {
         Duration::from_micros(time.saturating_sub(self.began_at))
     }

@@ -47,7 +47,8 @@ impl Log {
     }
 }
 
-/// Writes one event. Frequent per-message events are buffered, and all others are flushed immediately.
+/// Writes one event as a line of JSON. Frequent per-message events are buffered, and all others are flushed
+/// immediately.
 fn write_line(file: &mut BufWriter<File>, event: &Event) -> io::Result<()> {
     serde_json::to_writer(&mut *file, event)?;
     file.write_all(b"\n")?;

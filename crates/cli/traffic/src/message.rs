@@ -84,7 +84,7 @@ impl MessageTemplate {
         self.key.clone().unwrap_or_else(varied)
     }
 
-    /// Returns the partition to which a writer without keys sends all its messages.
+    /// Returns the partition to which a writer without keys sends all its messages, or `None` if the writer uses keys.
     pub(crate) fn unkeyed_partition(&self, writer: u32) -> Option<PartitionIndex> {
         let is_unkeyed = self.has_unkeyed_writers && writer % 2 == 1;
         is_unkeyed.then(|| PartitionIndex(writer / 2 % self.partitions))

@@ -101,7 +101,8 @@ pub fn names(nodes: &[Node]) -> BTreeMap<String, String> {
     named.collect()
 }
 
-/// Returns the live nodes that are reachable, at their advertised address or at a `--server` address.
+/// Returns up to `NODES_MAX` live nodes that are reachable, at their advertised address or at a `--server` address.
+/// Omits edge nodes, except the one that answers the status request.
 pub async fn find(client: &Client) -> Outcome<Vec<Node>> {
     let status: StatusAnswer = client.call(&Request::get(&["status"])).await?;
     let cluster = &status.cluster;
@@ -127,7 +128,8 @@ pub async fn find_named_first(client: &Client) -> Outcome<Vec<Node>> {
     let cluster = &status.cluster;
     let named = client.named().into_iter().take(1);
     let named = named.map(|url| Node::member(cluster.id, &status, url, client));
-    // Rotate the list, so that runs on different machines start with different nodes.
+    // Continue in id order after the first server, so that runs with different first servers use the other nodes in
+    // different orders.
     let (before, after): (Vec<_>, _) = cluster.nodes.iter().partition(|it| it.id < cluster.id);
     let others = after.into_iter().chain(before);
     let others = others
@@ -176,7 +178,8 @@ pub async fn copies_received(nodes: &[Node]) -> Outcome<Vec<f64>> {
     Ok(received)
 }
 
-/// Picks a node round-robin, and returns it with a client that starts there and fails over to the others.
+/// Returns the node at index `turn`, modulo the number of nodes, with a client that starts at that node and fails over
+/// to the others.
 pub(crate) fn beginning_at(nodes: &[Node], turn: usize) -> Outcome<(&Node, Client)> {
     let all = from(nodes, turn % nodes.len().max(1));
     let first = *all

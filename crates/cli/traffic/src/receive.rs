@@ -13,7 +13,7 @@ use super::message::{self, Series};
 pub(crate) const RECORDS_PER_POLL: usize = 2_000;
 /// Delay before retrying when no node responded.
 pub(crate) const PAUSE: Duration = Duration::from_millis(100);
-/// After this long without progress, missing messages count as lost.
+/// A reader stops waiting after this long without progress, and the messages that it still lacks count as lost.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(30);
 pub(crate) const POLL_WAIT: Duration = Duration::from_millis(500);
 /// Response timeout, after which the poll is retried on another node.
@@ -26,7 +26,10 @@ pub fn poll(topic: &TopicName, wait: Duration) -> Request {
     Request::poll(topic, RECORDS_PER_POLL as u64, wait).with_timeout(ANSWER_MAX)
 }
 
-/// Converts records received at time `at` to events, merging consecutive messages. Order is kept within each series.
+/// Converts records received at time `at` to events.
+///
+/// Consecutive messages of one [`Series`] become one event, and the events of a series stay in order. With `is_timed`,
+/// each event includes the latencies of its messages.
 pub fn events(receiver: u32, at: u64, is_timed: bool, records: &[RecordAnswer<'_>]) -> Vec<Event> {
     let mut events = Vec::new();
     let mut open: SortedMap<(u32, Series), ReceiveEvent> = SortedMap::new();

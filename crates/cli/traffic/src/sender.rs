@@ -26,9 +26,9 @@ const BYTES_AHEAD_MAX: usize = 8 << 20;
 const BYTES_AHEAD_UNPACED: usize = 1 << 20;
 /// Number of messages that a sender generates before it yields.
 const MESSAGES_PER_TURN: u32 = 1_000;
-/// Maximum batches in flight. Each goes to a different partition.
+/// The maximum number of batches that one sender has in flight, over all partitions.
 const SENDS_MAX: usize = 64;
-/// Time allowed for retries after the run ends.
+/// The time for which a failed batch is retried, and for which a sender waits for acknowledgements after the run ends.
 const DRAIN: Duration = Duration::from_secs(60);
 /// Time allowed for outstanding responses after retries stop.
 const LAST_ANSWERS: Duration = Duration::from_secs(2);
@@ -57,7 +57,7 @@ struct PartitionProgress {
 /// A batch, the time of its first attempt, and its outcome.
 type Delivery = (ClosedBatch, u64, Result<BatchReceipt, DeliveryError>);
 
-/// Sends messages until `share` have been sent or the run ends, then waits for outstanding acknowledgements. The
+/// Sends messages until it has sent `share` of them or the run ends, then waits for outstanding acknowledgements. The
 /// sender's `id` selects its first node, round-robin.
 pub fn send<'a>(
     run: &'a Traffic,

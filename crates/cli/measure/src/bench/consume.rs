@@ -17,7 +17,7 @@ use super::produce::create_load;
 use super::scratch::ScratchDirectory;
 use super::{Session, at_least_one, nonzero_size};
 
-/// Batches per burst at the tail. A burst must still be in memory when it is read.
+/// The number of batches that `read_tail` writes before it reads them back. They must still be in memory by then.
 const BURST_BATCHES: u64 = 256;
 
 #[derive(Debug, Clone, Args)]
@@ -91,8 +91,10 @@ impl ReadThroughput {
     }
 }
 
-/// Reads even segments through the broker and odd segments as plain files. Alternating exposes both to the same disk
-/// conditions, and neither benefits from data that the other has cached.
+/// Reads every second segment through the broker, and the others as plain files for a baseline.
+///
+/// Alternating exposes both methods to the same disk conditions, and neither benefits from data that the other has
+/// cached.
 async fn read_flushed(broker: &Broker, load: &Load, dir: &Path) -> Outcome<FlushedReads> {
     let bar = byte_bar("read", load.batches * load.batch.bytes().len() as u64);
     let mut hark = ReadThroughput::default();

@@ -147,7 +147,8 @@ async fn publisher(
     Ok(sent)
 }
 
-/// Parses `--server`, and refuses what the benchmark's minimal HTTP client would ignore.
+/// Parses `--server`. Refuses several servers, TLS, credentials and a path, because the benchmark's minimal HTTP client
+/// supports none of them.
 pub(super) fn plain_server(servers: &UrlText) -> Outcome<ServerUrl> {
     let is_plain =
         |url: &Url| url.scheme() == "http" && url.path() == "/" && !url.authority().contains('@');

@@ -8,7 +8,8 @@ use traffic::bench::in_process::{Load, Rates, produce};
 use super::scratch::ScratchDirectory;
 use super::{Session, at_least_one, local, nonzero_size};
 
-/// Unmeasured writes that grow the journal ring to full size, so that the result is the steady-state rate.
+/// The number of bytes to write before the measurement. They grow the journal to its full size, so that the result is
+/// the steady-state rate.
 const WARM_UP_BYTES: u64 = 1 << 30;
 
 #[derive(Debug, Clone, Args)]
@@ -74,11 +75,11 @@ async fn write_to(session: &Session, args: &PartitionsArgs, partitions: u32) -> 
         batches,
         in_flight: args.in_flight,
     };
-    // Each partition's first batch creates a directory and a file. Do that before the measurement, because `close`
-    // waits for it and would add it to the measured time.
+    // Each partition's first batch creates a directory and a file, which must not be part of the measurement. So write
+    // one batch to each partition first, and close the broker, which waits until the files exist.
     produce(&broker, load(u64::from(partitions)), "make the files").await?;
     broker.close().await;
-    // Releases the directory lock.
+    // Dropping the broker releases the lock on the data directory, so that it can be opened again.
     drop(broker);
     let broker = serve::standalone_broker(scratch.path()).await?;
     produce(&broker, load(WARM_UP_BYTES.div_ceil(size)), "warm up").await?;

@@ -1,4 +1,4 @@
-//! Draws how a message spread: one ring per hop, and a line from each node to its sender.
+//! Draws how a message spread: one ring per hop, and a line from each node to the node that sent it the message.
 
 use std::f64::consts::TAU;
 use std::time::Duration;

@@ -76,7 +76,7 @@ impl Plan {
         Ok(nodes.join(","))
     }
 
-    /// Injects faults sequentially until shortly before the writers stop.
+    /// Injects one fault after another. Stops when the writers have less than twice `every` left.
     pub(super) async fn run(&self, run: &Run, client: &Client) -> Outcome {
         for step in 0.. {
             // Writers must still be active during the fault and for a while after it.
@@ -139,7 +139,7 @@ impl Plan {
 
     fn choose(&self, step: u64, nodes: &[NodeId]) -> (Fault, NodeId, Duration) {
         let count = nodes.len().max(1) as u64;
-        // Each round hits every node once, starting at a random node.
+        // Steps are grouped into rounds of `count`. Each round hits every node once, starting at a random node.
         let turn = step % count + self.draw(step / count, "node") % count;
         let node = nodes.get((turn % count) as usize).copied();
         let kinds = self.faults.len().max(1) as u64;

@@ -37,11 +37,11 @@ pub(super) struct Report {
     remarks: Vec<String>,
     publish_to_acknowledgement_ms: Percentiles,
     publish_to_delivery_ms: Percentiles,
-    /// Time from the last write until all live readers had caught up.
+    /// Time from the last write until all live readers had caught up or, with `--queue`, until the queue was drained.
     #[serde(serialize_with = "millis", rename = "converged_after_ms")]
     converged_after: Duration,
-    /// The bytes that each node received per byte of new data, in the order of `read_through`. Empty for a topic in
-    /// leader mode.
+    /// For each node, in the order of `read_through`: the bytes received by gossip divided by the bytes that were new
+    /// to it. Empty for a topic in leader mode.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     copies_received: Vec<f64>,
     longest_outage: Option<Outage>,
@@ -63,7 +63,7 @@ pub(super) struct Layout {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub seed: Option<u64>,
     pub read_through: Vec<String>,
-    /// The names of the nodes, by their entries in `read_through`.
+    /// A map from a node's label in `read_through`, such as `node 2`, to the name that the node was started with.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub node_names: BTreeMap<String, String>,
 }

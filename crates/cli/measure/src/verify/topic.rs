@@ -81,7 +81,8 @@ pub(super) fn consumer(id: usize) -> String {
     format!("member-{id}")
 }
 
-/// Creates the failed topic, and a queue with the same name as the run's topic. On failure, deletes the run's topic too.
+/// Creates a queue with the same name as the run's topic, and the topic that receives its failed jobs. On failure,
+/// deletes the run's topic too.
 pub(super) async fn create_queue(
     args: &VerifyArgs,
     name: &str,

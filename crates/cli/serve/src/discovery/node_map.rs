@@ -98,7 +98,8 @@ fn check(broker: &BrokerEntry) -> Result<(), RegistryError> {
     ))
 }
 
-/// Returns true for a URL of the exact form `http://HOST:PORT`.
+/// Returns true for a URL of the form `http://HOST` or `http://HOST:PORT`, without credentials, path, query or
+/// fragment.
 fn is_plain_address(url: &Url) -> bool {
     let is_bare = url.path() == "/" && url.query().is_none() && url.fragment().is_none();
     let has_login = !url.username().is_empty() || url.password().is_some();

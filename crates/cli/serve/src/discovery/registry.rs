@@ -16,8 +16,10 @@ use user_input::hand_written;
 
 use super::node_map::NodeMap;
 
-/// Time after starting with an empty map in which existing members can register again. It is longer than their
-/// registration interval.
+/// The time for which a service that started with an empty map waits for members of an existing cluster to register
+/// again.
+///
+/// One member is enough, and the members of a cluster together register at least once a second on average.
 const GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 #[derive(Debug)]
@@ -55,7 +57,10 @@ impl FileRegistry {
         self.map.subscribe()
     }
 
-    /// Sets `settles_in_ms` to the remaining grace period, unless the map is known to be complete.
+    /// Sets `settles_in_ms` to the remaining grace period, which makes new nodes wait.
+    ///
+    /// Leaves it unset if the period is over, or if the map has a node with an id, through which new nodes find the
+    /// existing cluster.
     fn with_grace_period(&self, map: BrokerMap) -> BrokerMap {
         let left = self.complete_at.saturating_duration_since(Instant::now());
         let knows_a_member = map.brokers.iter().any(|broker| broker.id.is_some());

@@ -1,9 +1,9 @@
-//! Lets a running node accept an invitation for itself. Every node polls for such an invitation, but only a node
-//! without peers ever receives one.
+//! Lets a running single node accept an invitation for itself, which gives it the certificates that it needs before
+//! other nodes can join it.
 //!
-//! `hark node invite` puts the invitation into the data directory. An API request would not be safe, because a node
-//! without users accepts requests from everyone, but only its owner may give it a certificate authority and an open
-//! peer port.
+//! `hark node invite` puts the invitation into the data directory. Every node polls for that file, but only a node
+//! without peers ever receives one. An API request would not be safe: a node without users accepts requests from
+//! everyone, and only its owner may give it a certificate authority and open its peer port.
 
 use std::fs;
 use std::path::Path;

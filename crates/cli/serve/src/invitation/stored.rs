@@ -1,7 +1,7 @@
 //! The settings of an accepted invitation.
 //!
-//! The settings are stored in two files. The user may edit one of them. The other keeps the settings as they were
-//! issued, so that a renewed invitation can find and preserve the user's edits.
+//! The settings are stored in two files. The user may edit `settings.toml`. `issued.toml` keeps the settings as they
+//! were issued, so that the user's edits can be found and preserved when the node accepts a renewed invitation.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs as _, UdpSocket};
 use std::path::Path;
@@ -37,7 +37,7 @@ struct EditedSettings<T> {
 #[serde(rename_all = "kebab-case")]
 struct IssuedSettings {
     id: u16,
-    /// True if the node is to join a cluster that existed when it was invited.
+    /// True if the node was invited to an existing cluster, and so must never found a cluster of its own.
     joins_only: bool,
     /// True if `advertise` was detected instead of configured. It is then detected again at each start.
     is_address_found: bool,
@@ -45,8 +45,10 @@ struct IssuedSettings {
 }
 
 impl ServeOptions {
-    /// Adds the settings that are stored in `folder`, with the lowest precedence. Afterwards, `join` is set only if the
-    /// invitation holds a storage key.
+    /// Adds the settings that are stored in `folder`, with the lowest precedence.
+    ///
+    /// Afterwards, `join` is set only if the invitation holds the key for encryption at rest, which each start reads
+    /// from that file.
     pub(super) fn over_folder(mut self, folder: &Path) -> Outcome<Self> {
         let path = folder.join(SETTINGS_FILE);
         let (EditedSettings::<Self> { serve: mut stored }, file) =
@@ -88,7 +90,8 @@ impl ServeOptions {
     }
 }
 
-/// Completes the settings of the invitation in `path` with those that only this machine knows.
+/// Returns the two settings files for the invitation in `path`. Adds the settings that only this machine knows, such as
+/// its address, and keeps the user's edits to an earlier invitation.
 pub(super) fn files(
     path: &Path,
     invitation: &Invitation,
@@ -112,8 +115,9 @@ pub(super) fn files(
         edits = settings;
         // The user's edits are the settings that differ from those of the earlier invitation.
         edits.retain(|key, value| earlier.serve.get(key) != Some(value));
-        // A renewed invitation keeps an address that was configured rather than detected. It also keeps a founding
-        // node's right to found a cluster again after `hark node clean`.
+        // A renewed invitation for the same node keeps an address that was configured rather than detected. And if the
+        // earlier invitation allowed the node to found a cluster, it still may, which matters after `hark node clean`
+        // has removed its data.
         if earlier.id == invitation.id {
             joins_only &= earlier.joins_only;
             let named = earlier.serve.get(ADVERTISE);
@@ -182,7 +186,7 @@ fn own_address(peers: &[PeerAddress]) -> Result<IpAddr, &'static str> {
 /// Returns the address from which this machine would connect to `peer`. Sends nothing to it.
 pub fn address_towards(peer: &PeerAddress) -> Option<IpAddr> {
     let mut found = Vec::from_iter(peer.to_string().to_socket_addrs().ok()?);
-    // Nodes prefer IPv4.
+    // Sorting puts IPv4 addresses first, which nodes prefer.
     found.sort();
     found.into_iter().find_map(|to| {
         let any: IpAddr = if to.is_ipv4() {

@@ -152,7 +152,8 @@ fn peer_bind(
     if let Some(public) = public.filter(|_| options.cluster_dir.is_some()) {
         let listed = Vec::from_iter(peers.iter().filter(|it| it.host() == public.host()));
         let own = match listed[..] {
-            // With `--port`, the listed peer may be another node on this machine, so its address is not used.
+            // If exactly one peer has the advertised host, that entry is this node, and gives the peer port. With
+            // `--port`, several nodes may share this machine, so the entry may be another node.
             [only] if options.address.port.is_none() => only,
             _ => &public,
         };

@@ -16,15 +16,15 @@ use zeroize::Zeroizing;
 use crate::ServeOptions;
 
 pub(crate) const KEY_VARIABLE: &str = "HARK_STORAGE_KEY";
-/// The environment variable that holds the storage key in one of the systems that Hark replaces. Its value is a
-/// passphrase, which may be any text.
+/// The environment variable for a passphrase, which may be any text. Its name comes from one of the systems that Hark
+/// replaces (see `docs/five-systems.md`).
 const PASSPHRASE_VARIABLE: &str = "PUBSUB_STORAGE_KEY";
 /// The salt for deriving a key from a passphrase. It is fixed, because all nodes and backups must derive the same key.
 /// Stored data depends on the salt and on `ITERATIONS`, so neither may change.
 const SALT: &[u8] = b"hark storage key 1";
 const ITERATIONS: NonZeroU32 = NonZeroU32::new(600_000).unwrap();
 
-/// The values of the two variables.
+/// The values of [`KEY_VARIABLE`] and [`PASSPHRASE_VARIABLE`].
 #[derive(Default)]
 pub(crate) struct KeyVariables {
     keys: Option<Zeroizing<String>>,
@@ -85,9 +85,11 @@ pub(crate) fn with_passphrase_advice(why: &str) -> String {
     }
 }
 
-/// Reads the keys from the file and the variables. This runs before the node writes anything, so that a bad key leaves
-/// no files behind. The key derived from a passphrase comes last, so that it is used only for decryption once there are
-/// other keys.
+/// Reads the keys from the file and the variables. This runs before the node opens its store, so that a bad key leaves
+/// no data files behind.
+///
+/// The first key encrypts new records. The key derived from a passphrase comes last, so if there are other keys, it
+/// only decrypts older records.
 fn read_keys(file: Option<PathBuf>, variables: KeyVariables) -> Outcome<Option<Arc<Sealer>>> {
     let derived = variables.passphrase.map(|it| derive(&it));
     if derived.is_some() {

@@ -16,7 +16,8 @@ use wire::Batch;
 use crate::histogram::LatencyHistogram;
 use crate::progress::byte_bar;
 
-/// A run is split into this many parts. The slowest part shows whether the rate was sustained.
+/// The number of equal intervals, by batch count, in which a run's rate is measured. The slowest interval shows whether
+/// the mean rate was sustained.
 const PARTS: u64 = 10;
 const FETCH_BYTES: usize = 4 << 20;
 

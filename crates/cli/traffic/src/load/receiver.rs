@@ -15,7 +15,7 @@ use crate::message::Series;
 use crate::nodes::{self, Node};
 use crate::receive::{self, PAUSE, POLL_WAIT, RECORDS_PER_POLL, SILENCE_MAX};
 
-/// A response of this size may have hit the server's size limit.
+/// A response with this many bytes of messages may have hit the server's size limit, so more records may be waiting.
 const FULL_BYTES: usize = 1 << 20;
 
 #[derive(Debug)]
@@ -34,7 +34,7 @@ pub struct Receiver<'a> {
 }
 
 impl<'a> Receiver<'a> {
-    /// Creates a receiver that connects to the `turn`-th node, and polls once to resolve its start position.
+    /// Creates a receiver that connects to `nodes[turn]`, and polls once to resolve its start position.
     pub async fn begin(run: &'a LoadRun, id: u32, nodes: &[Node], turn: usize) -> Outcome<Self> {
         let (node, client) = nodes::beginning_at(nodes, turn)?;
         let (from, duty) = if run.is_live {
@@ -118,8 +118,9 @@ impl<'a> Receiver<'a> {
             .iter()
             .filter_map(|it| Some(it.message.as_ref()?.len()));
         let is_full = records.len() >= RECORDS_PER_POLL || bytes.sum::<usize>() >= FULL_BYTES;
-        // A live receiver has caught up once a response is not full. A receiver of old records has caught up only once
-        // a response is empty. The first poll has no cursor, so its response never counts as empty.
+        // A receiver that started at the end of the topic has caught up once a response is not full. One that started
+        // at the beginning has caught up only once a response is empty. The first poll has no cursor and does not wait,
+        // so its response never counts as empty.
         let is_empty = records.is_empty() && !self.cursor.is_empty();
         self.has_caught_up = answer.unavailable.is_empty() && (is_empty || is_timed && !is_full);
         if is_full {

@@ -43,8 +43,10 @@ pub struct ReadChecker {
     contents: SortedMap<u32, PartitionDigest>,
 }
 
-/// The highest sequence number per writer and origin log. If a writer fails over to another node, its messages are
-/// ordered within each log but not across logs.
+/// The highest sequence number seen per writer and origin log, for gossip topics.
+///
+/// An origin log holds the messages that one node has accepted. If a writer fails over to another node, its messages
+/// are ordered within each log but not across logs.
 #[derive(Debug, Default)]
 struct OriginLogOrder(SortedMap<Series, u64>);
 
@@ -112,7 +114,8 @@ impl ReadChecker {
         }
     }
 
-    /// Switches to the ordering rules of a gossip topic.
+    /// Switches to the rules of a gossip topic, where messages are ordered only within the log of the node that
+    /// accepted them.
     pub fn of_logs(self) -> Self {
         Self {
             logs: Some(OriginLogOrder::default()),
@@ -120,7 +123,8 @@ impl ReadChecker {
         }
     }
 
-    /// Checks the next record. Returns its header, or `None` if it is corrupted.
+    /// Checks the next record. Returns the parsed message, or `None` if the record is corrupted or belongs to another
+    /// run.
     pub fn take(&mut self, record: &RecordAnswer<'_>, findings: &mut Findings) -> Option<Message> {
         let (key, value) = texts(record);
         if self.logs.is_some() {

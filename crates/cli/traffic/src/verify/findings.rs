@@ -15,7 +15,7 @@ pub enum Problem {
     /// The record was acknowledged, but no group member received it.
     Skipped,
     Duplicated,
-    /// The job was delivered again, by a take request that was sent after the job's ack had been confirmed.
+    /// The job was delivered again, in response to a `/take` request that was sent after its ack had been confirmed.
     Redelivered,
     /// The job was leased while a live lease already existed for it, or for another job with the same key.
     Overlapping,
@@ -32,7 +32,7 @@ pub enum Problem {
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 pub struct Location {
     pub partition: u32,
-    /// `None` for a missing record.
+    /// `None` if the problem is not tied to one offset, as for a missing record or for a queue's job.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub offset: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -60,7 +60,8 @@ pub struct Findings(SortedMap<Problem, SortedMap<Location, bool>>);
 pub struct Example {
     #[serde(flatten)]
     pub place: Location,
-    /// True if the final read found the problem. False if only the readers that ran alongside the writers saw it.
+    /// True if the final read found the problem, and always with `--queue`. False if only the readers that ran
+    /// alongside the writers saw it.
     pub at_end: bool,
 }
 

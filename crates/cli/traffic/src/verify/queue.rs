@@ -52,7 +52,7 @@ pub struct QueueCounts {
     pub rejected: u64,
     /// Leases that a worker allowed to expire.
     pub abandoned: u64,
-    /// Answers that came after their lease had ended.
+    /// Acks, nacks, extensions and rejections that the queue refused because their lease had ended.
     pub refused: u64,
     /// Jobs that the queue lists as failed.
     pub failed: u64,
@@ -127,8 +127,8 @@ impl QueueRun<'_> {
         self.checker.borrow().unfinished(state.written.ends())
     }
 
-    /// Waits until both the queue and the checker regard all jobs as finished, or until the queue's lag stops
-    /// decreasing.
+    /// Waits until both the queue and the checker regard all jobs as finished. Gives up when the number of unfinished
+    /// jobs has not decreased for `SILENCE_MAX`.
     async fn until_drained(&self, client: &Client) -> Outcome {
         let mut least = u64::MAX;
         let mut progressed = Instant::now();

@@ -146,7 +146,9 @@ impl Reader<'_> {
         self.moved.elapsed() >= SILENCE_MAX
     }
 
-    /// Rejoins after a rebalance or fails over to the next node. Fails on a permanent error or after `SILENCE_MAX`.
+    /// Handles a failed poll: drops the cursor to rejoin the group after a rebalance, or fails over to the next node.
+    ///
+    /// Fails on a permanent error, or if no record has arrived for `SILENCE_MAX` since the writers finished.
     async fn recover(&mut self, error: CallError) -> Outcome {
         let has_moved = error.is_membership_lost();
         if has_moved && self.cursor.take().is_some() {

@@ -40,9 +40,9 @@ pub struct State {
     pub faults: Vec<InjectedFault>,
     /// Problems that do not concern a single record.
     pub remarks: Vec<String>,
-    /// Time from the last write until all live readers had caught up.
+    /// Time from the last write until all live readers had caught up or, with `--queue`, until the queue was drained.
     pub converged_after: Duration,
-    /// Bytes that each node received by gossip per new byte. Empty for a leader topic.
+    /// For each node, the bytes received by gossip divided by the bytes that were new to it. Empty in leader mode.
     pub copies_received: Vec<f64>,
     /// Present in a run with `--queue`.
     pub queue: Option<QueueCounts>,
@@ -67,7 +67,7 @@ pub struct InjectedFault {
     pub at: Duration,
     pub fault: Fault,
     pub node: u16,
-    /// The longest acknowledgement wait attributed to this fault.
+    /// The longest outage that ended after this fault began, and before the next fault did.
     #[serde(serialize_with = "millis", rename = "longest_outage_ms")]
     pub outage: Duration,
     /// Time until the cluster fully recovered, including the node's downtime.
@@ -194,8 +194,8 @@ impl Run {
 }
 
 impl State {
-    /// Records a wait for an acknowledgement as an outage if it was long enough, and attributes the outage to the
-    /// latest injected fault.
+    /// Records a wait for an acknowledgement as an outage if it lasted at least `OUTAGE_MIN`. Attributes the outage to
+    /// the latest fault that was injected before the wait ended.
     pub fn waited(&mut self, wait: Outage) {
         if wait.length() < OUTAGE_MIN {
             return;

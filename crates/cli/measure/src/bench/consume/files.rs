@@ -46,7 +46,7 @@ fn evict(file: &File) -> io::Result<()> {
         .ok_or_else(unsupported)
 }
 
-/// Returns the segment files of the largest partition under `dir`, in offset order.
+/// Returns the segment files of the partition under `dir` that has the most segments, in offset order.
 pub(super) fn segments(dir: &Path) -> io::Result<Vec<SegmentFile>> {
     let mut largest = Vec::new();
     let mut open = vec![dir.to_owned()];

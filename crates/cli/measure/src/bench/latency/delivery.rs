@@ -27,7 +27,8 @@ impl Reader {
             answer: answer.while_doing("follow the topic")?,
             events: Parser::default(),
         };
-        // The first chunk proves that the node has fixed the stream's start offset.
+        // Once the first chunk has arrived, the node has resolved `from=latest` to an offset, so the stream cannot miss
+        // a later publish.
         stream.receive().await?;
         Ok(Self(tokio::spawn(stream.arrivals(count as usize))))
     }

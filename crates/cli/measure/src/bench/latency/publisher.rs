@@ -57,8 +57,8 @@ impl Publisher {
     }
 }
 
-/// Returns a warning if the achieved interval `reached` is well above the target `due`. The latencies then include
-/// queueing in the client.
+/// Returns a warning if the achieved interval between messages, `reached`, is well above the target interval `due`. The
+/// latencies then include queueing in the client.
 pub(super) fn lateness(due: Duration, reached: Duration) -> Option<String> {
     let is_late = !due.is_zero() && due < reached.mul_f64(RATE_MIN);
     is_late.then(|| {

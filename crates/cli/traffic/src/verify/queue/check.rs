@@ -1,10 +1,12 @@
 //! Checks the history that the workers of a queue observed. All times are the client's, since the start of the run.
 //!
-//! A lease is *live* from the moment the response to its take arrives. It stops being live when its worker sends an
-//! ack, a nack or a rejection. It also stops when its duration has passed, counted from the sending of the take or of
-//! the last confirmed extension. The queue starts its own timer later than that, so a live lease is certainly valid. If
-//! a lease has already expired when it arrives, the checker assumes only that it was granted after the events that
-//! preceded its take request.
+//! A worker leases jobs with a *take* request. A lease is *live* from the moment the response to that request arrives.
+//! It stops being live when its worker sends an ack, a nack or a rejection. It also stops when its duration has passed,
+//! counted from the sending of the take or of the last confirmed extension. The queue starts its own timer later than
+//! that, so a live lease is certainly valid.
+//!
+//! A lease that has already expired when it arrives is never live. The checker then knows only that the queue granted
+//! it at some time after the take request was sent.
 
 use std::time::Duration;
 
@@ -13,16 +15,16 @@ use sorted::SortedMap;
 use crate::message::{Message, Series};
 use crate::verify::findings::{Location, Problem};
 
-/// The tolerance for clock drift: the coordinator's clock may run faster than the client's by a fraction of `1 /
-/// CLOCK_TOLERANCE`.
+/// The tolerance for clock drift. The queue's clock may run faster than the client's by one part in this many, so the
+/// checker shortens each lease by that fraction.
 const CLOCK_TOLERANCE: u32 = 100;
 
 #[derive(Debug, Default)]
 pub(super) struct QueueChecker {
     jobs: SortedMap<JobId, JobHistory>,
-    /// The latest lease that was live in each scope, and its expiry.
+    /// The text and the expiry of the latest lease that was live in each [`Scope`].
     holders: SortedMap<Scope, (String, Duration)>,
-    /// The latest job delivered for each key, and the time of its first delivery.
+    /// For each key, the delivered job with the highest sequence number, and the time of its first delivery.
     newest: SortedMap<String, (JobId, Duration)>,
 }
 
@@ -87,7 +89,8 @@ impl QueueChecker {
         problems.into_iter().flatten().collect()
     }
 
-    /// Records that a take or an extension has confirmed a lease. Fails if its scope has another live lease.
+    /// Records that the response to a take or an extension request has confirmed a lease. Returns
+    /// [`Problem::Overlapping`] if the lease's [`Scope`] has another live lease.
     pub(super) fn hold(&mut self, lease: &Lease, request: RoundTrip) -> Option<Problem> {
         let expiry = lease.expiry(request);
         if expiry <= request.received {
@@ -98,7 +101,7 @@ impl QueueChecker {
         (other != lease.text && request.received < until).then_some(Problem::Overlapping)
     }
 
-    /// Records that an ack, a nack or a rejection is about to be sent.
+    /// Marks a lease as no longer live, because an ack, a nack or a rejection is about to be sent for it.
     pub(super) fn release(&mut self, lease: &Lease) {
         let scope = lease.scope();
         if self.holders.get(&scope).map(|it| &it.0) == Some(&lease.text) {
@@ -125,7 +128,7 @@ impl QueueChecker {
         !std::mem::replace(&mut history.is_failed, true)
     }
 
-    /// Returns the unfinished jobs: those that were not acknowledged and did not fail for a legitimate reason.
+    /// Returns the jobs that were neither acknowledged nor listed as failed after a rejection or their last attempt.
     /// `published` has the number of jobs in each series.
     pub(super) fn unfinished(&self, published: impl Iterator<Item = (Series, u64)>) -> Vec<JobId> {
         published
@@ -169,7 +172,7 @@ impl JobId {
 }
 
 impl Lease {
-    /// Returns the earliest time at which the lease can expire after this take or extension.
+    /// Returns the earliest time at which the lease can expire, after `request` has granted or extended it.
     fn expiry(&self, request: RoundTrip) -> Duration {
         request.sent + self.duration - self.duration / CLOCK_TOLERANCE
     }

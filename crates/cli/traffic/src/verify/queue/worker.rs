@@ -1,4 +1,6 @@
-//! A test worker that exercises every way of answering a job, and sends each request through a random node.
+//! A test worker that leases jobs with take requests, and sends each request through a random node.
+//!
+//! It exercises every *answer* to a job: an ack, a nack, an extension of the lease, or a rejection.
 
 use std::time::Duration;
 
@@ -36,7 +38,7 @@ struct Worker<'a> {
 enum WorkerAction {
     Ack,
     Nack,
-    /// A nack that uses no attempt.
+    /// A nack that does not count towards the job's maximum number of attempts.
     GiveBack,
     Extend,
     Reject,
@@ -55,7 +57,7 @@ pub(super) fn work<'a>(queue: &'a QueueRun<'_>, id: u32) -> LocalBoxFuture<'a, O
             for answer in [Extend, Nack, GiveBack, Reject] {
                 worker.answer(answer).await?;
             }
-            // Half of the time, acks get a request of their own. Otherwise they are sent with the next take.
+            // Half of the time, acks get a request of their own. Otherwise the next take request carries them.
             if random().is_multiple_of(2) {
                 worker.answer(WorkerAction::Ack).await?;
             }
@@ -68,7 +70,8 @@ pub(super) fn work<'a>(queue: &'a QueueRun<'_>, id: u32) -> LocalBoxFuture<'a, O
 impl Worker<'_> {
     async fn take(&mut self) -> Outcome {
         let acks = self.begin(WorkerAction::Ack);
-        // The acks that a take carries are confirmed only when the take returns, so such a take uses a short wait.
+        // A take request is a long poll, and the acks that it carries are confirmed only when it returns. So a request
+        // with acks waits only briefly for new jobs.
         let wait = if acks.is_empty() { POLL_WAIT } else { PAUSE };
         let request = Request::post(&["take"]).json(&TakeRequest {
             topic: self.queue.name().to_owned(),
@@ -140,8 +143,10 @@ impl Worker<'_> {
         Some(lease)
     }
 
-    /// Decides how and when to answer a job. Some jobs always fail. Once the writers have finished, no answer is
-    /// delayed, so that the queue drains soon.
+    /// Decides how and when to answer a job.
+    ///
+    /// One job in 200 is always rejected and another always nacked, so that some jobs fail. Once the writers have
+    /// finished, no answer is delayed, so that the queue drains soon.
     fn plan(&mut self, lease: Lease) {
         let now = Instant::now();
         let run = self.queue.run;
@@ -182,8 +187,10 @@ impl Worker<'_> {
         Ok(())
     }
 
-    /// Returns true if `error` means that the queue has refused all leases of a request. On a gossip topic, an unknown
-    /// group counts as such a refusal too, because a fallback coordinator forgets the leases that it has granted.
+    /// Returns true if `error` means that the queue has refused all leases of a request.
+    ///
+    /// On a gossip topic, an unknown group counts as a refusal too. A fallback coordinator, which serves the queue
+    /// while the regular one is unreachable, later forgets the leases that it has granted.
     fn is_refusal(&self, error: &CallError) -> bool {
         match error.code() {
             Some(ErrorCode::LeaseLost | ErrorCode::InvalidLease) => true,
