@@ -175,7 +175,7 @@ fn explain(arguments: &[OsString]) -> ! {
     refusal::end(&error, arguments)
 }
 
-/// Returns the parser with its help.
+/// Returns the parser with the complete help texts: the summary if `arguments` contains `-h`, or else the full help.
 fn command(arguments: &[OsString]) -> clap::Command {
     let detail = if arguments.iter().any(|it| it == "-h") {
         help::HelpDetail::Summary
@@ -213,8 +213,9 @@ fn read(mut command: clap::Command, arguments: &[OsString]) -> Result<Cli, clap:
     Ok(cli)
 }
 
-/// Formats the options that select the cluster and the login. Environment variables still apply to the next command, so
-/// they are not repeated.
+/// Formats the connection options that were typed on the command line, for use in suggested commands.
+///
+/// Values from environment variables are omitted, because they also apply to the user's next command.
 fn connection_options(matches: &ArgMatches) -> String {
     let typed = |id: &str| {
         let is_typed = matches.value_source(id) == Some(ValueSource::CommandLine);

@@ -127,8 +127,10 @@ pub(crate) fn load(
     Ok((settings, file.serve))
 }
 
-/// Warns if the current directory has a settings file for this command that `--config` does not name. Such a file is never
-/// read implicitly, because anyone who can write to the directory could redirect a login to another server.
+/// Warns if `--config` is not given, but the current directory has a settings file that applies to this command.
+///
+/// Such a file is never read implicitly, because anyone who can write to the directory could redirect a login to
+/// another server.
 pub(crate) fn warn_of_unread_file(common: &CommonOptions, is_node: bool) {
     let tables: &[&str] = if is_node {
         &["[serve]"]

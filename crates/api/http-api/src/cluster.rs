@@ -56,7 +56,7 @@ impl ClusterAnswer {
         self.node(id)?.name.as_deref()
     }
 
-    /// Returns a node for use in a sentence: `1`, or `1 (B)` if it has a name.
+    /// Formats a node for use in a message: `1`, or `1 (B)` if it has a name.
     pub fn node_label(&self, id: u16) -> String {
         match self.node_name(id) {
             Some(name) => format!("{id} ({name})"),
@@ -64,7 +64,8 @@ impl ClusterAnswer {
         }
     }
 
-    /// Finds nodes as the server does: by decimal id, by name, by name in another case, or by id in binary.
+    /// Finds the nodes that `text` refers to, as the server does. Tries a decimal id, an exact name, a name ignoring
+    /// case, and a binary id, and returns the matches of the first form that has any.
     pub fn find_nodes(&self, text: &str) -> Vec<&NodeAnswer> {
         let readings: [&dyn Fn(&NodeAnswer) -> bool; 4] = [
             &|node| node.id.to_string() == text,
@@ -79,7 +80,7 @@ impl ClusterAnswer {
     }
 }
 
-/// Earlier releases omit `has_majority`, so clients assume a majority.
+/// Returns the default of `has_majority`. Earlier releases omit the field, so clients assume a majority.
 const fn default_has_majority() -> bool {
     true
 }

@@ -71,8 +71,10 @@ pub use topic_list::*;
 pub use transactions::*;
 pub use unavailable::*;
 
-/// The request header that disables redirection to a changed topic's new partitions: the batch fails with
-/// `topic_changed` instead. It is a header because earlier releases reject unknown query parameters.
+/// The request header that stops the node from redirecting a batch after its topic's mode or partition count has
+/// changed. The batch fails with `topic_changed` instead.
+///
+/// It is a header because earlier releases reject unknown query parameters.
 pub const NO_REDIRECT_HEADER: &str = "hark-no-redirect";
 
 #[cfg(test)]

@@ -130,14 +130,15 @@ pub(crate) fn operations<'de, D: Deserializer<'de>>(
     optional_list::<Operations, _>(deserializer)
 }
 
-/// Deserializes a list of texts that may be omitted.
+/// Deserializes a list of strings into `Some`, for an optional field. An omitted field needs `#[serde(default)]`.
 pub(crate) fn optional_list<'de, F: ListField, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<Vec<String>>, D::Error> {
     list::<F, _, _>(deserializer).map(Some)
 }
 
-/// A list of node ids that its clones share, for use with `with`. The receipts of a batch then share one allocation.
+/// A module for `#[serde(with)]` that reads and writes a list of node ids as an `Arc<[u16]>`, so that the receipts of
+/// one batch can share an allocation.
 pub(crate) mod shared_ids {
     use std::sync::Arc;
 

@@ -8,7 +8,8 @@ use crate::lists::{
 };
 use crate::{Encoding, Headers, NodeRef};
 
-/// A page of all MQTT sessions, or of those with a prefix. [`MqttSessionQuery`] has further conditions.
+/// A request for one page of MQTT sessions, optionally filtered by a client id prefix. [`MqttSessionQuery`] supports
+/// further conditions.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MqttSessionsRequest {

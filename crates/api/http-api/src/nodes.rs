@@ -14,7 +14,8 @@ pub(crate) const NAME_BYTES_MAX: usize = 64;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NodeRef {
     Id(NodeId),
-    /// A name, or other text for the server to interpret. As a preferred replica, `.` is the responding node.
+    /// A name, or other text for the server to resolve. Where a request names a preferred replica, `.` means the
+    /// responding node.
     Name(String),
 }
 

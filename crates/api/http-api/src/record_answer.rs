@@ -66,8 +66,10 @@ pub fn is_text(bytes: &Bytes) -> bool {
 }
 
 /// Groups header values by name, in order of first appearance. Invalid UTF-8 in a name is replaced, because names are
-/// text by convention. Uses a map instead of a linear search, because one response may hold thousands of records with a
-/// thousand names each.
+/// text by convention.
+///
+/// Uses a map instead of a linear search, because one response may hold thousands of records with a thousand names
+/// each.
 pub fn by_name(headers: &[Header]) -> Vec<(Cow<'_, str>, Vec<Option<&Bytes>>)> {
     let mut positions = BTreeMap::new();
     let mut names: Vec<(Cow<'_, str>, Vec<Option<&Bytes>>)> = Vec::new();

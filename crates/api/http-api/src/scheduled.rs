@@ -13,7 +13,7 @@ use crate::{Encoding, Headers};
 
 const TIMES: &str = "milliseconds since 1970, or a time such as 2027-01-31T12:00:00Z";
 
-/// A time of delivery, in milliseconds since 1970. Also read from an RFC 3339 time.
+/// The delivery time of a scheduled message, in milliseconds since 1970. It can also be parsed from an RFC 3339 time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(transparent)]
 pub struct DeliverAt(pub u64);
@@ -84,7 +84,7 @@ pub struct ScheduledMessageAnswer<'a> {
 }
 
 impl DeliverAt {
-    /// Saturates at the latest possible time.
+    /// Converts the time to a [`Timestamp`]. Saturates at the latest possible time.
     pub fn timestamp(self) -> Timestamp {
         Timestamp::from_millis(self.0.try_into().unwrap_or(i64::MAX)).unwrap_or_default()
     }

@@ -11,7 +11,8 @@ use crate::lists::{
 };
 use crate::{PublishRequest, Receipt};
 
-/// The number of headers in all messages of a transaction. One of four bytes takes thirty times as much memory once parsed.
+/// The maximum number of headers in all messages of a transaction. It bounds memory use: a header that takes four bytes
+/// in JSON takes about thirty times as much once parsed.
 const HEADERS_MAX: usize = 50_000;
 
 /// The body of `POST /transactions`. All of it takes effect, or nothing.

@@ -11,9 +11,10 @@
 
 use model::{Delivered, Offset, PartitionIndex, Timestamp};
 
-/// The header of a record that a reader receives a second time. It holds the record's original partition and offset.
+/// The header that marks a redelivered record. Its value is the record's original `PARTITION:OFFSET`.
 ///
-/// When a reader reaches a record that is outranked by its key's current value, it receives that value again instead.
+/// A reader that reaches an outranked record receives the key's current value again in its place, so the last record
+/// that it receives for a key is the newest value.
 pub const REPEAT_HEADER: &[u8] = b"hark-repeat-of";
 
 /// The version of a record, which ranks it among the records with the same key.
@@ -40,13 +41,15 @@ impl RecordVersion {
         self.generation == other.generation && self.partition == other.partition
     }
 
-    /// Compares the last records of two logs. The record of the later generation wins. Within a generation, the later
-    /// timestamp wins.
+    /// Returns true if this record wins over `other`, the key's last record in another log.
+    ///
+    /// The later generation wins. Within a generation, the later timestamp wins. The offset and then the partition
+    /// break ties.
     pub fn outranks(&self, other: &Self) -> bool {
         self.rank() > other.rank()
     }
 
-    /// Returns a key's value, given its last record in each log.
+    /// Returns the version of a key's current value, given the key's last record in each log.
     pub fn newest(last_records: impl IntoIterator<Item = Self>) -> Option<Self> {
         last_records.into_iter().max_by_key(Self::rank)
     }

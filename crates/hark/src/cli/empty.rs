@@ -7,7 +7,8 @@ use std::ffi::{OsStr, OsString};
 
 use clap::Command;
 
-/// Detaches each option from its environment variable if that variable is empty.
+/// Detaches each option from its environment variable if that variable is empty. Also removes the empty elements from a
+/// variable that holds a list.
 pub(super) fn without_empty(command: Command) -> Command {
     without(command, &|name| std::env::var_os(name))
 }

@@ -1,4 +1,4 @@
-//! Shapes the help: an overview that fits a screen, examples for each command, and a summary for `-h`.
+//! Customizes clap's help: an overview that fits on one screen, examples for each command, and a summary for `-h`.
 
 use std::fmt::Write as _;
 
@@ -13,7 +13,7 @@ const INHERITED_EXAMPLES_MAX: usize = 5;
 /// If a command has more options than this, its `-h` summary lists only the options that its examples use.
 const SUMMARY_OPTIONS_MAX: usize = 8;
 
-/// The commands that the overview describes.
+/// The commands that the top-level help lists with a description.
 const EVERYDAY: [&str; 7] = ["serve", "pub", "sub", "topic", "group", "status", "local"];
 /// The commands that the overview lists by name only, without a description, arranged in groups.
 const GROUPS: [(&str, &str); 7] = [

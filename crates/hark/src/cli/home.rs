@@ -1,5 +1,5 @@
-//! Expands `~/` in paths. A shell does that only at the start of a word: not after `--data=`, not in most variables, and not
-//! in a settings file.
+//! Expands `~/` in paths. A shell does that only at the start of a word: not after `--data=`, not in most variables,
+//! and not in a settings file.
 
 use std::path::{Path, PathBuf};
 

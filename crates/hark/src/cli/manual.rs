@@ -11,7 +11,8 @@ use super::all_arguments;
 use super::printed::{KEY_LABELS, files, joined, root};
 use super::{Cli, help};
 
-/// Options of gpg, of cargo and of the comparison in `bench/`.
+/// Options that the manual or messages mention, but that belong to other programs: gpg, cargo and the benchmark in
+/// `bench/`.
 const FOREIGN_OPTIONS: &[&str] = &["batch", "locked", "profile", "release", "loads"];
 /// Path fragments that identify source files whose string literals are not messages of the program.
 const NOT_MESSAGES: [&str; 6] = [

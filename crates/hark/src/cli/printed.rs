@@ -9,7 +9,7 @@ use local::{LocalCluster, try_out};
 
 use super::Cli;
 
-/// Key derivation labels, which look like commands.
+/// Labels for cryptographic key derivation. They begin with `hark`, so the checks would mistake them for commands.
 pub(super) const KEY_LABELS: [&str; 3] = ["hark batch 1", "hark peer proof", "hark storage key 1"];
 
 /// Asserts that the parser accepts a shell command, after replacing placeholders with sample values.
@@ -32,7 +32,7 @@ pub(crate) fn commands(text: &str) -> Vec<&str> {
     lines.filter(|line| line.starts_with("hark ")).collect()
 }
 
-/// Splits a line of words and single quotes as a shell does.
+/// Splits a line into words as a shell does. Supports only single quotes and backslash escapes.
 fn words(line: &str) -> Vec<String> {
     let mut words = Vec::new();
     let mut word = None::<String>;

@@ -14,7 +14,8 @@ use terminal::text::harmless;
 use super::{command, read, secrets};
 
 pub(super) fn end(error: &clap::Error, arguments: &[OsString]) -> ! {
-    // The escaping would also affect colour codes, so parse the arguments again to get the error without colours.
+    // Escaping control characters would also corrupt ANSI colour codes, so parse the arguments again to get the error
+    // without colours.
     let Err(plain) = read(command(arguments).styles(Styles::plain()), arguments) else {
         error.exit();
     };
@@ -55,8 +56,8 @@ pub(super) fn redacted(error: &clap::Error, arguments: &[OsString]) -> String {
         registry.add("", argument);
         registry.add("", without_option(argument));
         registry.add("", argument.trim_start_matches('-'));
-        // Mask every argument that contains `@`, because an address may lack its scheme, and its login may be a single
-        // word.
+        // Mask the login in every argument that contains `@`. The registry could miss it, because an address may lack
+        // its scheme, and its login may be a single word such as a token.
         if argument.contains('@') {
             text = text.replace(argument, &UrlText::from(argument.as_str()).to_string());
         }
@@ -65,8 +66,8 @@ pub(super) fn redacted(error: &clap::Error, arguments: &[OsString]) -> String {
     registry.redact(&text).into_owned()
 }
 
-/// Builds a replacement for an error about an address that contains a password, or about a list element that was split
-/// from such an address. The parser's own message may repeat any part of that password as a host or a port.
+/// Returns a replacement message if the invalid value is an address with a password, or a piece that clap split from
+/// one. clap's own message could print part of the password as a host or port.
 fn about_login<'a>(error: &clap::Error, values: impl Iterator<Item = &'a str>) -> Option<String> {
     let (option, part) = invalid_value(error)?;
     let is_source = |address: &&str| {

@@ -19,7 +19,8 @@ const SECRET_FILES: [&str; 9] = [
     "user-password-file",
     "webhook-secret-file",
 ];
-/// Arguments that are the user's data or commands, and may contain anything.
+/// Arguments that hold the user's data or shell commands. They may contain anything, so they are not checked for
+/// secrets.
 const DATA: [&str; 6] = ["message", "key", "header", "exec", "command", "words"];
 /// Options that are not checked here, because their commands reject a secret with a more specific message.
 const CHECKED_LATER: [&str; 3] = ["token-file", "open", "seal"];
@@ -33,7 +34,8 @@ const WITH_COLONS: [&str; 7] = [
     "client_id",
     "prefix",
 ];
-/// Commands that must accept any name that an earlier release stored, even one that looks like a secret.
+/// Subcommands whose arguments are not checked for secrets. An earlier release may have stored a name that looks like a
+/// secret, and the user must be able to remove it.
 const REMOVALS: [&str; 3] = ["delete", "remove", "revoke"];
 
 /// The values of a command's arguments, variables and settings.
@@ -57,7 +59,8 @@ impl ArgumentValues {
             let texts = matches.try_get_raw(id).ok().flatten().into_iter().flatten();
             let mut texts = Vec::from_iter(texts.map(|it| it.to_string_lossy().into_owned()));
 
-            // clap has split a list at every comma, even at a comma within a password.
+            // clap splits a list at every comma, even within a password. So rejoin the list, and split it only between
+            // URLs.
             if argument.get_value_delimiter() == Some(',') && !texts.is_empty() {
                 texts = redact::split_urls(&texts.join(","))
                     .map(str::to_owned)
@@ -101,7 +104,8 @@ impl ArgumentValues {
         registry
     }
 
-    /// Rejects a value that contains a token or a key, before it becomes the name of a file, a node or a topic.
+    /// Rejects a value that contains a token or a secret key, so that the secret does not become the name of a file, a
+    /// node or a topic.
     pub(crate) fn refuse_credentials(&self) -> Outcome {
         // `post` is exempt too, because the URL of a webhook may contain the receiver's token.
         let exempt = [&DATA[..], &CHECKED_LATER, &["post"]].concat();

@@ -62,9 +62,10 @@ impl UnusedOptions {
         }
     }
 
-    /// Reports the unused options. This is only a warning, so that a shell alias with `--server` works for every
-    /// command. The exception is a benchmark, which fails, because the user would mistake its results for those of that
-    /// server.
+    /// Warns of the unused options, or fails for a benchmark.
+    ///
+    /// A warning lets a shell alias with `--server` work for every command. A benchmark fails because it runs locally,
+    /// and the user would mistake its results for those of that server.
     pub(crate) fn report(&self) -> Outcome {
         if self.options.is_empty() {
             return Ok(());

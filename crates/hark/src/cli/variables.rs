@@ -6,7 +6,7 @@ use clap::Command;
 
 use super::all_arguments;
 
-/// Variable names that other programs use, each with Hark's equivalent.
+/// Variable names that users guess from the conventions of other programs, each with the name that Hark uses.
 const USUAL_VARIABLES: [(&str, &str); 5] = [
     ("HARK_URL", "HARK_SERVER"),
     ("HARK_BROKER", "HARK_SERVER"),
@@ -17,12 +17,12 @@ const USUAL_VARIABLES: [(&str, &str); 5] = [
         "HARK_SERVER, or HARK_HTTP for a node, and takes HOST:PORT",
     ),
 ];
-/// The variables that have no option.
+/// The variables that hold secrets. They have no command-line option, so clap does not know them.
 const SECRET_VARIABLES: [&str; 3] = ["HARK_PASSWORD", "HARK_TOKEN", "HARK_STORAGE_KEY"];
 
 pub(super) fn mistyped(command: &Command) -> Vec<String> {
     let set = std::env::vars_os().filter(|(_, value)| !value.is_empty());
-    // Kubernetes sets `HARK_PORT` to a URL.
+    // For a Service named `hark`, Kubernetes sets `HARK_PORT` to a URL. That is not the user's mistake, so ignore it.
     let set = set
         .filter(|(name, value)| name != "HARK_PORT" || !value.as_encoded_bytes().contains(&b'/'));
     let names = set.filter_map(|(name, _)| name.into_string().ok());
@@ -37,8 +37,9 @@ fn known_variables(command: &Command) -> Vec<&str> {
     known.chain(SECRET_VARIABLES).collect()
 }
 
-/// Returns a warning if `name` is another program's name for one of Hark's variables, or is one edit away from a known
-/// name. Other unknown names are accepted, because Kubernetes and `hark sub --exec` set such variables.
+/// Returns a warning if `name` is in [`USUAL_VARIABLES`], or is one edit away from a known name.
+///
+/// Other unknown names are accepted, because Kubernetes and `hark sub --exec` set such variables.
 fn mistyped_variable(known: &[&str], name: &str) -> Option<String> {
     if known.contains(&name) {
         return None;

@@ -136,7 +136,8 @@ async fn list(context: &mut Context) -> Outcome {
     })
 }
 
-/// Checks the keys here, so that a private key never leaves this machine.
+/// Reads a file of public keys. Validates it locally, so that a private key given by mistake is never sent to the
+/// server.
 fn read_keys(path: &Path) -> Outcome<String> {
     let wrong = |why: &str| Failure::config(format!("{}: {why}", path.display()));
     let text = files::text::read(path, jwt::KEYS_BYTES_MAX);

@@ -56,7 +56,7 @@ struct Report {
     users_added: usize,
     passwords_changed: usize,
     acls_added: usize,
-    /// The number of lines that were not kept, or only in part.
+    /// The number of lines in Mosquitto's files that could not be imported, or only in part.
     lines_lost: usize,
 }
 
@@ -149,8 +149,8 @@ async fn send(
     })
 }
 
-/// Builds the import requests, marked as dry runs. The rules come first, so that no user can log in before its deny rules
-/// exist.
+/// Builds the import requests, marked as dry runs. The rules come first, so that no user can log in before its deny
+/// rules exist.
 fn requests(translation: &ImportedAccess<'_>) -> Vec<ImportRequest> {
     let user = |(name, entry): &(&&str, &UserEntry<'_>)| ImportedUser {
         name: (**name).to_owned(),

@@ -124,7 +124,7 @@ async fn run_remote(command: RemoteCommand, mut context: Context) -> Outcome {
 
 /// Builds an idempotent request that changes a node's state.
 fn change(node: &NodeRef, what: &str) -> Request {
-    // Send an id such as 10 in the form `0b…`. Its decimal digits would also parse as a binary id, and could select
+    // Send an id such as 100 in the form `0b…`. Its decimal digits would also parse as a binary id, and could select
     // another node.
     let node = if argument(node) == node.to_string() {
         node.to_string()

@@ -150,7 +150,7 @@ async fn probe(client: &Client, in_sync: bool) -> Result<HealthAnswer, CallError
     let request = || Request::get(&["readyz"]).with_timeout(REQUEST_TIMEOUT);
     let asked = request().query_opt("in_sync", in_sync.then_some(true));
     match client.ask(&asked).await {
-        // Earlier releases do not support `in_sync`.
+        // Earlier releases reject the parameter `in_sync`, so retry without it.
         Err(error) if error.code() == Some(model::ErrorCode::InvalidQuery) => {
             client.ask(&request()).await
         }

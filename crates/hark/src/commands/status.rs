@@ -44,8 +44,8 @@ pub(crate) async fn run(mut context: Context) -> Outcome {
         note(&format!("warning: {warning}"));
     }
 
-    // An edge node counts as healthy even while it is disconnected from the hubs, unless it reports a reason why it
-    // cannot reconnect by itself.
+    // Edge nodes are expected to be disconnected at times, so a disconnected one counts as healthy. The exception is
+    // one that reports a problem in `reason`, such as being refused by the hubs.
     let is_healthy = status.cluster.has_majority || (is_away(&status) && status.reason.is_none());
     if !is_healthy {
         // The explanation has already been printed.

@@ -300,7 +300,8 @@ async fn create(args: CreateArgs, context: &mut Context) -> Outcome {
 }
 
 impl CreateArgs {
-    /// Returns the arguments of `hark topic` that give an existing topic these replicas and partitions, or this mode.
+    /// Returns the arguments of `hark topic` that apply the requested replica and partition counts to an existing
+    /// topic. If only a mode was requested, they change the mode.
     fn change_command(&self) -> String {
         let replicas = self
             .replication_factor
@@ -384,8 +385,10 @@ async fn config(args: ConfigArgs, context: &mut Context) -> Outcome {
     context.out.show(&topic, || summary(&topic))
 }
 
-/// Warns of a change that moves keys between partitions. Hark's readers finish all earlier records first, but a Kafka consumer
-/// reads each partition on its own.
+/// Warns that a change may move keys between partitions, and so reorder them for Kafka consumers.
+///
+/// Hark's readers finish all records from before the change first, but a Kafka consumer reads each partition
+/// independently.
 fn note_key_order(name: &TopicName) {
     note(&format!(
         "hark: keys of {name} may move to other partitions. Kafka consumers that are behind can then get a key's messages out of \
@@ -419,7 +422,8 @@ fn changes_count(topic: &TopicAnswer, partitions: Option<u32>) -> bool {
     })
 }
 
-/// Warns of the nodes that will miss a topic's change to leader mode. Stays silent if the nodes cannot be listed.
+/// Warns of each node that is unreachable during a topic's change to leader mode. Its end offset is unknown, so its
+/// partition skips a range of offsets. Prints nothing if the nodes cannot be listed.
 async fn note_down_nodes(context: &Context) {
     let request = Request::get(&["admin", "nodes"]);
     let Ok(answer) = context.client.call::<ClusterAnswer>(&request).await else {

@@ -239,7 +239,8 @@ pub(super) async fn call<T: DeserializeOwned>(context: &Context, request: &Reque
     with_users(context.client.call(request).await)
 }
 
-/// Turns `not_found` from a release without the user routes into a request to upgrade.
+/// Replaces a `not_found` error with advice to upgrade, because it means that the node's release lacks the routes for
+/// users.
 pub(super) fn with_users<T>(answer: Result<T, CallError>) -> Outcome<T> {
     match answer {
         Err(error) if error.code() == Some(model::ErrorCode::NotFound) => Err(Failure::failed(

@@ -1,4 +1,4 @@
-//! The properties that make nodes delete records before retention by age or size would.
+//! Topic properties that make nodes delete records before time-based or size-based retention would.
 
 use alloc::format;
 use alloc::string::{String, ToString};
@@ -10,17 +10,20 @@ use sorted::SortedMap;
 use crate::{Catalog, Properties, Refusal};
 
 /// The property that selects the retention policy. With the value [`CONSUMED`], a topic deletes the records that all
-/// its groups and queues have finished.
+/// its consumer groups have committed and all its queues have finished.
 pub const RETENTION_POLICY: &str = "retention.policy";
 pub const CONSUMED: &str = "consumed";
-/// The property with the start offsets of a topic's origin logs, as comma-separated `PARTITION:OFFSET` pairs. Every
-/// node deletes the records before these offsets from its replicas. An update can only raise an offset, so that
+/// The property with the log start offsets of a gossip topic's origin logs, as comma-separated `PARTITION:OFFSET`
+/// pairs.
+///
+/// Every node deletes the records before these offsets from its replicas. An update can only raise an offset, so that
 /// concurrent deletions do not undo each other.
 pub const EMPTIED_PROPERTY: &str = "hark.emptied";
 /// The property with the time at which a client last deleted records of the topic, in milliseconds.
 ///
-/// When it changes, backups keep their copy of those records, and nodes that store the topic's predecessors ask the
-/// leaders for the new start offsets.
+/// A new value has two effects. Backups keep their copy of the deleted records. Nodes that store the topic's
+/// predecessors (its logs from before a change of mode or partition count) fetch the new start offsets from the
+/// leaders.
 pub const DELETED_AT_PROPERTY: &str = "hark.deleted_at";
 
 impl Catalog {

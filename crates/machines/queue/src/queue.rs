@@ -39,8 +39,9 @@ use crate::{
 
 /// A work queue that leases the messages of one topic to workers.
 ///
-/// The host passes every event to [`handle`](Self::handle), drains [`poll`](Self::poll), and sends [`Input::Tick`] no
-/// later than [`deadline`](Self::deadline). It reads the topic while [`wanted`](Self::wanted) is above zero.
+/// The host, which is the broker code that drives this state machine, passes every event to [`handle`](Self::handle),
+/// drains [`poll`](Self::poll), and sends [`Input::Tick`] no later than [`deadline`](Self::deadline). It reads the
+/// topic while [`wanted`](Self::wanted) is above zero.
 #[derive(Debug)]
 pub struct Queue {
     now: Instant,
@@ -48,7 +49,7 @@ pub struct Queue {
     sharing: Option<ShareGroupConfig>,
     cursors: Cursors,
     floors: Floors,
-    /// The number of the next message to open.
+    /// The number that the queue assigns to the next message that it opens, which means starts to track.
     next: MessageNumber,
     open: OpenMessages,
     parking: ParkingPolicy,
@@ -57,9 +58,10 @@ pub struct Queue {
     staged: StagedAcks,
     totals: Totals,
     takes: SortedMap<CallId, TakeRequest>,
-    /// The lowest id among the takes that have arrived since `serve_takes` last checked the waiting takes.
+    /// The lowest call id among the takes (workers' requests for messages) that `serve_takes` has not examined yet. If
+    /// no message has become ready, it skips the takes with lower ids.
     first_unserved: Option<CallId>,
-    /// The workers that were served recently and are expected to take again. `None` unless the queue
+    /// The workers that were served recently and are expected to request messages again. `None` unless the queue
     /// [spreads](Self::spread_bursts) its messages over its workers.
     returning: Option<ReturningWorkers>,
     storage: Storage,
@@ -69,11 +71,12 @@ pub struct Queue {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Cursors {
     topic: Cursor,
-    /// The cursor in the failed topic: the position after the copies that were redriven or discarded.
+    /// The cursor in the failed (dead-letter) topic. The records before it were redriven or discarded.
     failed_topic: Cursor,
 }
 
-/// The copies in the failed topic that lie beyond its cursor, and were redriven or discarded individually.
+/// The positions of the records in the failed (dead-letter) topic that lie beyond its cursor, but were already redriven
+/// or discarded individually.
 pub(crate) type ChosenCopies = SortedSet<(PartitionId, Offset)>;
 
 /// The start offsets that a [`SeekRequest`](crate::SeekRequest) has set for topics that the queue has not reached yet.
@@ -140,7 +143,8 @@ impl Queue {
         }
     }
 
-    /// Fires the timers that are due, then handles `input`. Inputs between two polls share one write.
+    /// Fires the timers that are due, then handles `input`. The changes from all inputs between two calls of
+    /// [`poll`](Self::poll) are batched into one write.
     pub fn handle(&mut self, now: Instant, input: Input) {
         self.now = self.now.max(now);
         self.fire_timers();
@@ -195,12 +199,14 @@ impl Queue {
         }
     }
 
-    /// Sets the parking policy for the messages that are found from now on.
+    /// Sets the parking policy for the messages read from the topic from now on. Parking stores the blocked messages of
+    /// a key as ranges of offsets, instead of individually.
     pub const fn set_parking(&mut self, parking: ParkingPolicy) {
         self.parking = parking;
     }
 
-    /// Limits each take to one worker's share of the ready messages, so that a burst is spread over all workers.
+    /// Limits each take request to one worker's share of the ready messages, so that a burst is spread over all
+    /// workers.
     pub fn spread_bursts(&mut self) {
         self.returning.get_or_insert_default();
     }
@@ -219,7 +225,8 @@ impl Queue {
         timer.into_iter().chain(self.storage.deadline()).min()
     }
 
-    /// Returns the answer to send after the next write, or `None` for a take that waits.
+    /// Handles a request. Returns the reply to send once the next write is on disk, or `None` for a take that waits for
+    /// messages.
     fn on_request(&mut self, token: CallId, request: Request) -> Result<Option<QueueReply>, Error> {
         if self.storage.is_deleted() {
             return Err(Error::Deleted);
@@ -293,7 +300,8 @@ impl Queue {
         while let Some(([first, rest @ ..], later)) =
             messages.split_at_checked(self.open.run_length(messages))
         {
-            // A message that can be parked is always the only message in its run.
+            // A run is a sequence of consecutive messages that share one status. Only a message that is subject to key
+            // order can be parked, and such a message forms a run of its own, so parking never drops `rest`.
             if !self.open.park(first, self.parking, &mut self.next) {
                 let run = Run::new(*first, rest, Status::default());
                 self.open.insert_run(self.next, run);
@@ -308,8 +316,8 @@ impl Queue {
         self.next.0 += 1;
     }
 
-    /// Closes a message. If `is_acked` is set, a repeated ack with its latest lease succeeds from then on. Acks with
-    /// any other lease are refused.
+    /// Closes a message: removes it from the open messages. If `is_acked` is set, a repeated ack with its latest lease
+    /// succeeds from then on. Acks with any other lease are refused.
     fn close(&mut self, number: MessageNumber, is_acked: bool) {
         self.close_run(number, 1, is_acked);
     }

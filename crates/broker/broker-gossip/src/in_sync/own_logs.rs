@@ -1,7 +1,10 @@
-//! Restores a hub's own origin logs after the loss of its disk, even in topics that it does not otherwise store.
+//! Restores this node's own origin logs after the loss of its disk, even in topics that it does not replicate.
 //!
-//! If no hub has the records, this hub opens the log for writing without waiting for a publish. That moves the log's
-//! offsets past the lost records, and readers are told about the gap.
+//! An *origin log* holds the records that one node has accepted for a gossip topic. A *hub* is any node that is not an
+//! edge node. This code runs on a hub, and fetches the records from the other hubs.
+//!
+//! If no hub has the records, this node opens the log for writing without waiting for a publish. Opening the log
+//! advances its offsets past the lost records, and readers see them as a gap.
 
 use broker_partitions::topic::GossipTopic;
 use model::{Offset, PartitionIndex};
@@ -11,18 +14,20 @@ use tokio::time::{Instant, timeout_at};
 use super::comparing::Comparison;
 use crate::Gossip;
 
-/// One of this node's origin logs that lacks records which it once had.
+/// An origin log of this node whose local end offset is below the end offset that it is known to have reached.
 #[derive(Debug)]
 struct IncompleteOriginLog<'a> {
     topic: &'a GossipTopic,
     known_end: Offset,
-    /// The highest end offset on a hub that has answered.
+    /// The highest end offset among the replicas on the hubs that responded. The records below it can be fetched.
     stored_end: Offset,
 }
 
 impl Gossip {
-    /// Starts to restore this node's origin logs that lack records, and adds their end offsets to the `targets` of
-    /// their topics.
+    /// Starts to restore this node's incomplete origin logs, and stops waiting at `until`.
+    ///
+    /// Adds each log's known end offset to its topic's entry in `targets`, the offsets that this node must reach to be
+    /// in sync.
     pub(super) async fn restore_own_logs(
         &self,
         comparison: &Comparison,
@@ -30,7 +35,7 @@ impl Gossip {
         targets: &mut [OriginEnds],
         until: Instant,
     ) {
-        // Do nothing while this node is drained, because it then drops its own logs on purpose.
+        // A node that is being drained deletes its origin logs on purpose, so it must not restore them.
         let Some(own) = self.node.own_slot().filter(|_| !self.is_leaving_cluster()) else {
             return;
         };
@@ -58,7 +63,8 @@ impl Gossip {
         let saved = topic.gossip.own_log_progress.lock().saved_end;
         let mut known_end = heard.unwrap_or_default().max(saved);
         if self.has_lost_only_replica(topic) {
-            // No other hub can know how long the log was, so assume that at least one record is missing.
+            // The lost disk held the topic's only replica, so no other hub knows the log's end offset. Assume that at
+            // least one record is missing.
             known_end = known_end.max(local_end.saturating_add(1));
         }
 
@@ -91,8 +97,8 @@ impl Gossip {
         let have_all_answered = comparison.silent.is_empty() && comparison.down.is_empty();
         for log in logs {
             if log.topic.synced_end(own) < log.stored_end {
-                // Only a topic that is not stored here needs an explicit pull. For the other topics, gossip delivers
-                // the missing records.
+                // Gossip delivers the missing records of the topics that this node replicates. For any other topic,
+                // wake the task that fetches this node's origin logs from other nodes.
                 if !self.is_stored_here(log.topic) {
                     self.want_own_logs();
                 }

@@ -1,9 +1,12 @@
-//! Remembers the time at which a group started at `latest` in a topic, for the partitions whose leaders were
-//! unreachable at that time.
+//! Preserves the meaning of `latest` for a group that starts to read a topic while some partition leaders are
+//! unreachable.
 //!
-//! When such a leader returns, the group must start at the end that the partition had at that time. A
-//! [placeholder](wire::cursor::placeholder) offset stands for that end. It is stored as a commit in the pseudo topic
-//! [`DURABLE_SUBSCRIPTIONS`], so it survives the members and the coordinator, and earlier releases ignore it.
+//! The group must start at the end offset that each partition had when the group started, not when the leader returns.
+//! Otherwise it would skip the records published in between. A [placeholder](wire::cursor::placeholder) offset encodes
+//! the start time, and the leader resolves it later.
+//!
+//! The placeholder is stored as an offset commit in the pseudo topic [`DURABLE_SUBSCRIPTIONS`]. So it survives restarts
+//! of the members and a failover of the coordinator, and earlier releases ignore it.
 
 use std::sync::Arc;
 
@@ -21,12 +24,12 @@ use super::join::TopicSource;
 #[derive(Debug, Default)]
 pub(super) struct InitialOffsetAttempt {
     new: Vec<(PartitionId, Offset)>,
-    /// The topics that have a stored placeholder.
+    /// The topics for which an earlier attempt has stored a placeholder.
     known: Vec<Arc<Topic>>,
 }
 
-/// Returns the start position for an attempt to find initial offsets. `latest` always means the end of the topic at the
-/// time of the first attempt, even in later attempts.
+/// Returns the position from which to resolve a topic's initial offsets. A stored placeholder replaces `latest`, so
+/// that retries use the end offsets from the time of the first attempt.
 pub(super) fn start_of(poll: &MemberPoll<'_>, source: &TopicSource) -> ReadStart {
     match stored(poll, &source.topic) {
         Some(end) if source.start == ReadStart::Latest => ReadStart::Offset(end),

@@ -1,5 +1,7 @@
-//! The origin logs of gossip topics. Each has one writer, and other nodes replicate its batches unchanged. There is no
-//! ISR, so a record is committed once it is on the local disk.
+//! The origin logs of gossip topics. An *origin log* holds the records that one node has accepted for a topic.
+//!
+//! Only that node appends to the log, and other nodes replicate its batches unchanged. There is no ISR, so a record is
+//! committed once it is on the local disk.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -24,9 +26,10 @@ use crate::metadata::MetadataDb;
 #[derive(Debug)]
 pub struct OriginLogState {
     pub skipped: SkippedOffsets,
-    /// Set on this node's own log if the topic is signed.
+    /// The signer of new batches. It is set only on this node's own origin log, and only if the topic is signed.
     pub signer: OnceLock<Arc<Signer>>,
-    /// The offset at which readers stop and move on to the topic's successor, or `u64::MAX` if there is none yet.
+    /// The offset at which readers leave this log for the topic's successor, which replaces the topic after a change of
+    /// mode. It is `u64::MAX` until [`Replica::hide_from`] sets it.
     pub(super) final_end: AtomicU64,
 }
 
@@ -37,7 +40,8 @@ pub struct AppendedLogs {
 }
 
 impl Replica {
-    /// Hides the records from `end` on, which readers get from the topic's successor.
+    /// Hides the records at and after `end` from readers. Those records are republished in the topic's successor, so
+    /// readers would otherwise receive them twice.
     pub fn hide_from(&self, end: Offset) {
         self.origin.final_end.store(end.get(), Ordering::SeqCst);
     }
@@ -47,10 +51,11 @@ impl Replica {
         self.role.leader_epoch.store(epoch.0, Ordering::Release);
     }
 
-    /// Appends a marker that moves this node's own log past every offset that it may have used before a restart.
+    /// Appends an [`EpochStart`] marker that advances this node's own origin log past every offset that the node may
+    /// have assigned before a restart.
     ///
-    /// `elsewhere` is the highest end offset known on other nodes. If the log ends before `lost_end`, readers are told
-    /// that the records in between are lost.
+    /// `elsewhere` is the highest end offset known on other nodes. If the log ends before `lost_end`, the marker
+    /// reports the offsets in between to readers as lost.
     pub fn jump(
         self: &Arc<Self>,
         store: &dyn Store,
@@ -59,7 +64,8 @@ impl Replica {
         now: Timestamp,
     ) -> Result<oneshot::Receiver<AppendOutcome>, PublishError> {
         let mut log = self.lock_log();
-        // Batches recovered from other nodes may still be in flight to the disk, and precede the jump.
+        // Use the next offset, not the synced end: batches recovered from other nodes may still be in flight to the
+        // disk, and the marker must follow them.
         let previous_end = log.next;
         let first = OriginEpoch::after(previous_end.max(elsewhere), now).first_offset();
         let lost_end = lost_end.map(|end| end.min(first));
@@ -71,11 +77,12 @@ impl Replica {
         self.store_jump(&mut log, store, marker, Acks::Leader)
     }
 
-    /// Returns the offset at which this log must restart to continue with another node's batches, or `None` if it need
-    /// not.
+    /// Returns the offset to which this log's end must be reset before it can append `batches` from another replica, or
+    /// `None` if no reset is needed.
     ///
-    /// `start` is the start offset of the other node's replica, and usually the result. But batches are stored whole,
-    /// so if the first batch was partly deleted, the result is that batch's base offset.
+    /// `start` is the log start offset of the other replica. A reset is needed if this log ends before `start`, or if
+    /// it is empty and its end falls inside one of the batches. The result is usually `start`. But batches are stored
+    /// whole, so if that offset falls inside a batch, the result is the batch's base offset.
     pub fn restart_offset(&self, start: Offset, batches: &[Batch]) -> Option<Offset> {
         let end = self.synced_end();
         let wanted = end.max(start);
@@ -86,8 +93,10 @@ impl Replica {
         (end < start || is_empty && at.is_some()).then(|| at.unwrap_or(start))
     }
 
-    /// Moves the log's end to its [restart offset](Self::restart_offset), unless another transfer got there first, and then
-    /// works like [`Self::take`]. May block.
+    /// Resets the log's end to its [restart offset](Self::restart_offset), if it has one, and then appends `batches`
+    /// like [`Self::take`]. May block.
+    ///
+    /// The reset is skipped if the log has unsynced appends, for example from a concurrent fetch.
     ///
     /// Both steps happen under one lock. So the caller that moves the end is also the one that awaits the write, and it
     /// can then delete the records before `start`.
@@ -110,8 +119,10 @@ impl Replica {
         Ok(self.take_into(&mut log, store, batches, now))
     }
 
-    /// Appends batches of another node's origin log or closed partition, skipping known ones and stopping at a gap. Remembers
-    /// the message ids whose window has not passed.
+    /// Appends batches that were fetched from another replica of an origin log or of a closed partition.
+    ///
+    /// Skips the batches that this log already has, and stops at a gap in the offsets. Records the message ids of the
+    /// batches accepted within the last [`ID_WINDOW`], so that retries of those messages are deduplicated.
     pub fn take(
         self: &Arc<Self>,
         store: &dyn Store,
@@ -164,7 +175,7 @@ impl Replica {
         self.receipt_of_retry(original.base_offset, original.timestamp)
     }
 
-    /// Returns `None` unless the batch at `offset` is committed.
+    /// Returns the receipt for a duplicate of the batch at `offset`, or `None` if that batch is not committed yet.
     pub(super) fn receipt_of_retry(&self, offset: Offset, timestamp: Timestamp) -> Option<Receipt> {
         (offset < self.end()).then(|| Receipt {
             duplicate: true,
@@ -178,7 +189,10 @@ impl Replica {
         self.until(is_over).await;
     }
 
-    /// Returns true if a batch from another node may follow a log that ends at `end`.
+    /// Returns true if a replicated batch can be appended to a log that ends at `end`.
+    ///
+    /// The batch must either start at `end`, or be an [`EpochStart`] marker that skips ahead without leaving out any
+    /// records that precede it.
     pub(super) fn continues(&self, batch: &Batch, end: Offset) -> bool {
         let base = batch.header().base_offset;
         if base == end {
@@ -198,7 +212,8 @@ impl Replica {
 }
 
 impl AppendedLogs {
-    /// Records that a log has grown, and wakes the task that spreads it. Runs on the store's thread.
+    /// Records that a log has new batches, and wakes the task that gossips them to other nodes. Runs on the store's
+    /// thread.
     pub(crate) fn note(&self, log: PartitionId) {
         self.logs.lock().insert(log);
         self.changed.notify_one();

@@ -3,8 +3,8 @@
 //! A poll fetches records, and also commits the processed ones. It carries two cursors: `cursor` has the offsets to
 //! commit, and `after` the offsets to read from. A heartbeat is a poll for a single record, which the member discards.
 //!
-//! When a rebalance revokes a partition in which the member has uncommitted records, the member *holds* the partition:
-//! the new owner waits until those records are committed.
+//! A rebalance may revoke a partition in which the member has uncommitted records. The member then *holds* the
+//! partition, which delays the handover: the new owner waits until those records are committed.
 
 use std::borrow::Cow;
 use std::collections::VecDeque;
@@ -19,7 +19,7 @@ use super::{
 };
 use crate::{CallError, ErrorCode, Request};
 
-/// The generation in a response while the group's rebalance is still waiting for other members.
+/// The generation that a response carries while the group is rebalancing, and waits for other members to rejoin.
 const GENERATION_REBALANCING: Option<u32> = Some(0);
 
 /// A group member's topics, positions and revoked partitions.
@@ -29,7 +29,8 @@ pub struct GroupMember<T = Progress> {
     pub membership: Membership,
     /// The fetched records, and the positions up to which they are processed and committed.
     pub progress: T,
-    /// The topics of the last fetch. A heartbeat does not update them, because the fetched records belong to them.
+    /// The topics of the last fetch. A heartbeat does not update them, because the buffered records are resolved
+    /// against them.
     pub topics: Topics,
     revocations: Revocations,
     last_full_poll: Option<FullPoll>,
@@ -38,7 +39,7 @@ pub struct GroupMember<T = Progress> {
     reads_at_commits: bool,
 }
 
-/// The time and the group generation of the response to a poll of all topics, with none paused.
+/// The time and group generation of the response to a *full poll*: one that includes all topics, with none paused.
 #[derive(Debug, Clone, Copy)]
 struct FullPoll {
     at: Instant,
@@ -52,7 +53,7 @@ pub struct PollPlan {
     pub max: u64,
     /// The longest time for which the server waits for records.
     pub wait: Duration,
-    /// The shortest time between the previous response and this poll.
+    /// The minimum delay between the previous response and this poll.
     pub delay: Duration,
     /// The topics that this poll does not read.
     pub paused: PausedTopics,
@@ -67,7 +68,7 @@ pub struct PollCursors {
 }
 
 impl PollPlan {
-    /// Creates the plan of a poll of all topics that is sent at once.
+    /// Creates a plan that polls all topics, with no delay before the request.
     pub fn new(max: u64, wait: Duration) -> Self {
         Self {
             max,
@@ -136,8 +137,8 @@ impl<T: OffsetTracker> GroupMember<T> {
         plan: PollPlan,
         commit: Option<Positions>,
     ) -> (Request, PollCursors) {
-        // The revoked partitions of a paused topic pass to their new owners only through a poll that includes the
-        // topic. So poll all topics once per heartbeat interval.
+        // The revoked partitions of a paused topic are handed over to their new owners only by a poll that includes the
+        // topic. So send a minimal poll of all topics once per heartbeat interval.
         let interval = self.membership.heartbeat_interval();
         let is_full_poll_due = self.last_full_poll.is_none_or(|it| now >= it.at + interval);
         if is_full_poll_due && !plan.paused.is_empty() {
@@ -149,8 +150,8 @@ impl<T: OffsetTracker> GroupMember<T> {
 
     fn build_poll(&self, plan: PollPlan, commit: Option<Positions>) -> (Request, PollCursors) {
         let after = self.after();
-        // An empty commit shows that the member is still working, so that the new owners of its revoked partitions keep
-        // waiting.
+        // With nothing to commit, send an empty commit as a keep-alive. It shows that the member is still processing
+        // records, so the new owners of its revoked partitions keep waiting.
         let keep_alive = (after.is_some() && self.progress.may_be_busy()).then(Positions::default);
         let done = commit.as_ref().or(keep_alive.as_ref());
 
@@ -202,7 +203,8 @@ impl<T: OffsetTracker> GroupMember<T> {
             return Ok(true);
         }
 
-        // A new generation may have revoked partitions of the paused topics, which this response does not show.
+        // A new generation may have revoked partitions of the paused topics, and this response omits those topics. So
+        // discard responses until a full poll has returned the new assignment.
         self.last_full_poll
             .take_if(|it| it.generation != generation);
         if self.last_full_poll.is_none() {
@@ -240,7 +242,7 @@ impl<T: OffsetTracker> GroupMember<T> {
         Ok(has_records && new_records == 0)
     }
 
-    /// Applies the response to a heartbeat, and drops the waiting records of revoked partitions.
+    /// Applies the response to a heartbeat, and drops the buffered records of revoked partitions.
     pub fn on_heartbeat(
         &mut self,
         mut sent: PollCursors,

@@ -9,7 +9,7 @@ use terminal::output::Table;
 use terminal::text::{counted, joined, or_dash, or_unknown};
 use terminal::time::{ago, now};
 
-/// Returns what a reset would do to each partition of a topic.
+/// Returns a table of the effect that an offset reset would have on each partition of a topic.
 pub(super) fn preview(topic: &str, now: &GroupAnswer, after: &GroupAnswer) -> Table {
     let before = now
         .commits
@@ -38,8 +38,9 @@ pub(super) fn preview(topic: &str, now: &GroupAnswer, after: &GroupAnswer) -> Ta
 }
 
 /// Formats the number of messages between two positions. It is derived from the lags, because offsets may have gaps.
-/// Each lag is subtracted from the end offset that was reported with it, because the end may have moved between the two
-/// descriptions of the group.
+///
+/// The positions come from two responses, and the partition may have grown in between. So each lag is subtracted from
+/// the end offset in its own response.
 fn messages_between(from: Option<&GroupCommitAnswer>, to: &GroupCommitAnswer) -> String {
     let read = |it: &GroupCommitAnswer| Some(it.end?.saturating_sub(it.lag?));
     match from.and_then(read).zip(read(to)) {

@@ -55,7 +55,7 @@ struct Plan {
     /// The directory that `init` creates, if it must be copied to another machine.
     #[serde(skip_serializing_if = "Option::is_none")]
     copy: Option<PathBuf>,
-    /// Whether `init` must run elsewhere, because the authority was not found here.
+    /// Whether `init` must run on another machine, because this one lacks the key of the certificate authority.
     #[serde(skip)]
     needs_authority: bool,
     /// Options for client TLS that only the operator can fill in.
@@ -70,7 +70,7 @@ struct Plan {
 #[derive(Debug, Default)]
 struct Template {
     has_certificates: bool,
-    /// The directory on this machine that holds the key of the cluster's authority.
+    /// The directory on this machine that holds the private key of the cluster's certificate authority.
     authority: Option<PathBuf>,
     /// The options with which the answering node serves TLS to clients.
     client_tls: Option<&'static str>,
@@ -226,7 +226,8 @@ impl Plan {
         };
         text += &format!("\n  {}\n", self.serve);
 
-        // Earlier releases report no shared settings.
+        // The TLS options normally come from the shared settings. Earlier releases report none, so print a hint if the
+        // command lacks them.
         let tls = self.tls.filter(|_| !self.serve.contains(" --tls-cert"));
         text.extend(
             tls.map(|tls| format!("To serve clients over TLS like this cluster, add {tls}.\n")),

@@ -11,8 +11,8 @@ use serve::lock_directory;
 use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::{Format, Out};
 
-/// The files listed in `docs/formats.md`. The ones that identify a data directory are deleted last, so that an
-/// interrupted run can be repeated.
+/// The files of a data directory (see `docs/formats.md`), in the order of deletion. Those that identify a data
+/// directory come last, so that an interrupted run can be repeated.
 const FILES: [&str; 16] = [
     "hark.db",
     "hark-log.sqlite",

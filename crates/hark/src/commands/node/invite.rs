@@ -156,8 +156,10 @@ fn check_target(file: &Path) -> Outcome {
     )))
 }
 
-/// Fails if writing `file` could lose data. It may be replaced only if it is an earlier invitation of the same node, and
-/// the new invitation will keep its encryption key.
+/// Fails if overwriting `file` could lose data.
+///
+/// An existing file may be replaced only if it is an earlier invitation of the same node, and the new invitation will
+/// contain the same encryption key.
 fn check_replaceable(file: &Path, id: NodeId, issuer: &Issuer) -> Outcome {
     let kept_key = issuer.recorded_key(id)?;
     let why = match Invitation::read(file).ok().filter(|it| it.id == id.0) {

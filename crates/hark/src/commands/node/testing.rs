@@ -1,4 +1,4 @@
-//! Answers about a cluster, for the tests of `hark node`.
+//! Sample responses that describe a cluster, for the tests of `hark node`.
 
 use http_api::{ClusterAnswer, NodeAnswer};
 use model::NodeId;

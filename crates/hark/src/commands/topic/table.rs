@@ -146,7 +146,7 @@ fn partitions(topic: &TopicAnswer) -> Table {
 
     for partition in &topic.partitions {
         let bounds = partition.start.zip(partition.end);
-        // Earlier releases do not report a record count.
+        // Earlier releases do not report a record count, so estimate it from the offsets.
         let counted = bounds.map(|(start, end)| end.saturating_sub(start));
         let records = partition.records.or(counted);
         table.row([

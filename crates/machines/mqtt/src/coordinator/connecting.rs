@@ -1,4 +1,5 @@
-//! Handles the requests with which a connection acquires, updates and releases a session (sections 3.1.2.4 and 3.1.4).
+//! Handles the requests with which a connection acquires, updates and releases a session (MQTT specification, sections
+//! 3.1.2.4 and 3.1.4).
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -15,14 +16,15 @@ use crate::{
     SharedSubscription, StoredSession, SubscriptionChange, Tombstone,
 };
 
-/// The time that a client has to reconnect after its node has closed the connection to force a reconnect.
+/// The grace period in which a client must reconnect after its node has closed the connection to force a reconnect. The
+/// client's will is not published before this period ends.
 pub const RETURN_TIMEOUT: Duration = Duration::from_secs(15);
 const CLOSED_PER_GENERATION: usize = 4096;
 
 /// The [seeds](ConnectionId::seed) of the most recently closed connections. They prevent a late retry of a connect
 /// request from reviving a closed connection.
 ///
-/// When the first set is full, it replaces the second, which bounds the memory.
+/// Seeds are added to the first set. Once it is full, it replaces the second set, which bounds the memory.
 ///
 /// The seeds are not persisted, because a node sends all connect requests for one connection id to the same
 /// coordinator.
@@ -66,8 +68,9 @@ impl Coordinator {
             return Reply::Full;
         }
 
-        // A clean start or a non-persistent session ends the client's earlier session. Record that in a tombstone,
-        // because some node's local log may still have a copy of it, even after a change to leader mode.
+        // A clean start or a non-persistent session ends the client's earlier session. Write a tombstone, so that a
+        // stale copy of that session cannot revive it. Some node's local log may still have such a copy, even after a
+        // change to leader mode.
         if let Some(mut tombstone) = Tombstone::implied_by(&header) {
             tombstone.is_confirmed = was_persistent;
             self.write_tombstone(&client, tombstone);
@@ -105,8 +108,8 @@ impl Coordinator {
                 added.clear();
             }
 
-            // Drop the new subscriptions that exceed the quota. The rest of the update is never refused: the flow
-            // control windows bound its size, and a client could not drain its backlog without it.
+            // Drop the new subscriptions if they exceed the quota, but apply the rest of the update. The flow control
+            // windows bound its size, and a client that cannot save its progress could not drain its backlog.
             update
                 .edits
                 .retain(|it| !matches!(it, SubscriptionChange::Subscribe(it) if added.contains_key(&it.filter)));
@@ -142,8 +145,8 @@ impl Coordinator {
         disconnection: Disconnection,
     ) -> Reply {
         if self.session_of(client, connection).is_none() {
-            // The connection no longer has the session, for example because it was counted as lost. Its late disconnect
-            // can still cancel its will, or make the will due.
+            // The connection no longer owns the session, for example because the coordinator has declared it lost. Its
+            // late disconnect can still cancel its will, or make the will due.
             let has_will =
                 |it: &StoredSession| it.header.connection == connection && it.header.will.is_some();
             if self.table.get(client).is_some_and(has_will) {
@@ -163,8 +166,8 @@ impl Coordinator {
         self.apply_disconnection(client, disconnection, Some(self.time));
     }
 
-    /// Ends a connection whose client is expected to reconnect. If it has a will, the session counts as offline only
-    /// from [`RETURN_TIMEOUT`] later, so that a reconnect in time cancels the will.
+    /// Ends a connection whose client is expected to reconnect. If the session has a will, it goes offline with a
+    /// timestamp [`RETURN_TIMEOUT`] in the future, so that a timely reconnect cancels the will.
     pub(super) fn dismiss(&mut self, client: &ClientId, connection: ConnectionId) {
         let Some(session) = self.session_of(client, connection) else {
             return;
@@ -196,7 +199,8 @@ impl Coordinator {
         }
     }
 
-    /// Applies the end of a session's last connection. `offline_since` is `None` if the session is already offline.
+    /// Updates a session's expiry, will and offline time after its latest connection has closed. `offline_since` is
+    /// `None` if the session is already offline.
     fn apply_disconnection(
         &mut self,
         client: &ClientId,
@@ -289,8 +293,10 @@ fn added_by(update: &SessionUpdate, session: &StoredSession) -> SortedMap<Filter
     added
 }
 
-/// Returns the memory that a session gains when its client opens more QoS 2 publishes than the Receive Maximum, which
-/// MQTT 3 allows. Refusing this growth is safe, because the messages are stored only after the session is saved.
+/// Returns the bytes by which an update grows a session, if it raises the number of in-flight QoS 2 publishes above the
+/// Receive Maximum. MQTT 3 has no such limit, so its clients may exceed it.
+///
+/// Refusing the update is safe, because the messages are stored only after the session is saved.
 fn growth_beyond_window(before: &SessionProgress, after: &SessionProgress) -> Option<usize> {
     let open = |it: &SessionProgress| {
         let is_unstored =

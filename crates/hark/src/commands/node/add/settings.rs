@@ -1,4 +1,4 @@
-//! The settings that a new node copies from the cluster, and the files and options that the operator must provide for them.
+//! The settings that a new node copies from the cluster, and the files and options that the operator must provide.
 
 use http_api::ClusterAnswer;
 use terminal::advice::option;

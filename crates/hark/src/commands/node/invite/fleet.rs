@@ -84,8 +84,10 @@ fn issuer(request: &InvitationRequest, status: Option<&StatusAnswer>) -> Outcome
     Issuer::open(dir)
 }
 
-/// Builds the invitee for a machine. If a member has the machine's name, the invitee keeps that member's id. Otherwise
-/// it keeps the id of its earlier invitation, if it has one.
+/// Builds the invitee for a machine.
+///
+/// Its id is that of the member with the machine's name, or else that of a pending invitation with that name, or else
+/// the requested id if it is free.
 fn invitee(node: &NewNode, issuer: &Issuer, status: Option<&StatusAnswer>) -> Invitee {
     let cluster = status.map(|it| &it.cluster);
     let mut members = cluster.into_iter().flat_map(|it| &it.nodes);

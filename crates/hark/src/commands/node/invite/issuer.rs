@@ -1,7 +1,7 @@
 //! Issues invitations with the cluster's certificate authority.
 //!
-//! The authority's directory keeps a copy of each invitation. These copies reserve their node ids until the nodes join, and
-//! preserve the keys for encryption at rest.
+//! The authority's directory keeps a copy of each invitation. These copies reserve their node ids until the nodes join,
+//! and preserve the keys for encryption at rest.
 
 use std::fs::{DirBuilder, File};
 use std::io;
@@ -81,8 +81,8 @@ impl Issuer {
         })
     }
 
-    /// Chooses the node id: the one that the invitee asks for, or else that of a pending invitation with the same name, or else
-    /// the lowest id that no node or invitation has.
+    /// Chooses the node id: the requested one, or else that of a pending invitation with the same name, or else the
+    /// lowest id that no node or invitation has.
     pub(super) fn choose_id(
         &self,
         invitee: &Invitee,
@@ -212,7 +212,9 @@ impl Issuer {
     }
 }
 
-/// Returns true if no node of the cluster has ever had the id.
+/// Returns true if the id belongs to no member, and is not below the cluster's lowest free id.
+///
+/// The response does not list removed nodes, so a removed node's id above the lowest free id also counts as unused.
 fn is_unused(id: NodeId, cluster: &ClusterAnswer) -> bool {
     cluster.free_id.is_some_and(|free| free <= id.0) && cluster.node(id.0).is_none()
 }
@@ -228,6 +230,7 @@ pub(super) fn file_name(id: NodeId) -> String {
 }
 
 /// Finds the directory that holds the private key of the certificate authority that the responding node trusts.
+///
 /// Searches `dir` if it is given. Otherwise searches the default directory, the node's cluster directory and that
 /// directory's parent.
 pub(crate) fn find_authority(dir: Option<&Path>, status: &StatusAnswer) -> Option<PathBuf> {

@@ -28,8 +28,9 @@ const ACCEPT_TIMEOUT: Duration = Duration::from_secs(30);
 const RESTART_TIMEOUT: Duration = Duration::from_secs(300);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Returns true if the responding node needs certificates or another address before the invitee can reach it. Fails if this
-/// command cannot provide them, for example because it runs on another machine.
+/// Returns true if the responding node needs certificates or another address before the invitee can reach it.
+///
+/// Fails if this command cannot provide them, for example because it runs on another machine.
 pub(super) fn must_open(
     status: &StatusAnswer,
     invitee: &Invitee,
@@ -72,14 +73,15 @@ pub(super) fn must_open(
     Err(Failure::refused(why))
 }
 
-/// Returns true if the node is still alone, and has its address from an invitation.
+/// Returns true if a new invitation can change the node's address: the node is the cluster's only member, and got its
+/// address from an invitation.
 fn can_reopen(status: &StatusAnswer) -> bool {
     let dirs = status.data_dir.as_ref().zip(status.cluster_dir.as_ref());
     let is_invited = dirs.is_some_and(|(data, own)| Path::new(data).join(FOLDER) == Path::new(own));
     is_invited && status.cluster.nodes.len() == 1
 }
 
-/// Writes an invitation into the standalone node's data directory, and returns the node's status after it has restarted.
+/// Writes an invitation into the standalone node's data directory, and returns the node's status after its restart.
 pub(super) async fn open(
     client: &Client,
     status: &StatusAnswer,
@@ -137,7 +139,8 @@ fn own_host(status: &StatusAnswer, invitee: &Invitee) -> Option<String> {
     Some(address_towards(invitee.hosts.first()?)?.to_string())
 }
 
-/// Writes the invitation for the directory's owner, who is another user if this command runs as root.
+/// Writes the invitation into the data directory. If this command runs as root, it transfers the file to the
+/// directory's owner, so that the node can read it.
 fn deliver(data: &Path, text: &str) -> io::Result<()> {
     let _ = fs::remove_file(data.join(OWN_REFUSAL));
     let part = data.join(OWN_INVITATION).with_added_extension("part");

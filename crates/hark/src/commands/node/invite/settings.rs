@@ -9,7 +9,8 @@ use toml::{Table, Value};
 
 use super::issuer::Invitee;
 
-/// The shared settings that describe the hubs' network. They do not apply to an edge node, which is outside that network.
+/// The shared settings that describe the network of the hubs (the nodes that are not edge nodes). They do not apply to
+/// an edge node, which is outside that network.
 const HUBS_ONLY: [&str; 3] = ["discovery", "proxy-protocol", "trusted-proxy"];
 const CLIENT_CA_BYTES_MAX: usize = 256 << 10;
 
@@ -19,7 +20,7 @@ pub(super) struct NodeSettings {
     pub serve: Table,
     pub has_tls: bool,
     pub encrypts: bool,
-    /// The authorities of clients' certificates, in PEM.
+    /// The CA certificates that verify client certificates, in PEM format.
     pub client_ca: Option<String>,
     pub notes: Vec<String>,
 }
@@ -66,7 +67,7 @@ impl NodeSettings {
         settings
     }
 
-    /// Adds one of the `shared_settings` of a status.
+    /// Copies one entry of the hub's `shared_settings`, which has the form `NAME=VALUE`, or `NAME` for a switch.
     fn share(&mut self, shared: &str, is_edge: bool) {
         let Some((key, value)) = shared.split_once('=') else {
             return self.add(shared, true);
@@ -139,8 +140,8 @@ impl NodeSettings {
     }
 }
 
-/// Checks that the invitee can join. Fails, for example, if the hub could not reach it, or if it could not serve clients
-/// over TLS as the hub does.
+/// Checks that the invitee can join. Fails, for example, if the hub could not reach it, or if it could not serve
+/// clients over TLS as the hub does.
 pub(super) fn check(invitee: &Invitee, hub: &StatusAnswer) -> Outcome {
     let own = hub.cluster.node(hub.cluster.id);
     let is_on_network = own.is_some_and(|it| {

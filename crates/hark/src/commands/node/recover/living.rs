@@ -14,7 +14,7 @@ use terminal::output;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 enum ProbeResult {
-    /// Unreachable, or a member of another cluster.
+    /// The node is unreachable, or is a member of another cluster.
     Absent,
     Running,
     Controller,
