@@ -40,7 +40,7 @@ impl Groups {
         if let Some(queue) = coordinator.queues.get(&group) {
             return self.queues.delete_group(coordinator, &queue).await;
         }
-        let ledger = coordinator.ledgers.of(&group);
+        let ledger = coordinator.deliveries.of(&group);
         let exclusive = ledger.commits.write().await;
         let deleted = coordinator.call(Request::DeleteGroup(group.clone())).await;
         let deleted = deleted.ok_or_else(stopping)?;

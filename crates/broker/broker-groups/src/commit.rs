@@ -148,7 +148,7 @@ impl Groups {
         positions: Positions,
     ) -> Result<(), GroupError> {
         let gossiped = self.in_gossip_topics(&positions);
-        let ledger = coordinator.ledgers.of(group);
+        let ledger = coordinator.deliveries.of(group);
         let exclusive = ledger.commits.write().await;
         let committed = coordinator
             .commit(Request::Commit, group, None, positions)

@@ -42,7 +42,7 @@ pub struct Coordinator {
     pub(super) queues: QueueTable,
     pub(super) slots: ConsumerSlots,
     /// The records that consumers have received and not committed.
-    pub(super) ledgers: DeliveryStates,
+    pub(super) deliveries: DeliveryStates,
     pub(super) duplicate_names: DuplicateNames,
     pub(super) node: Arc<Node>,
     pub(super) log: Arc<Log>,
@@ -120,7 +120,7 @@ impl Coordinator {
             }),
             queues,
             slots: ConsumerSlots::default(),
-            ledgers: DeliveryStates::default(),
+            deliveries: DeliveryStates::default(),
             duplicate_names: DuplicateNames::default(),
             node,
             log,
@@ -189,12 +189,12 @@ impl Coordinator {
 
     pub(crate) fn forget_silent(&self) {
         let catalog = self.node.catalog();
-        self.ledgers
+        self.deliveries
             .prune(self.log.clock.now(), |topic| catalog.is_deleted(topic));
-        // Keep the slot of every consumer that `ledgers` still tracks. Only the eviction below removes such a slot, and
-        // it also removes the consumer from `ledgers`, which bounds the memory of both.
+        // Keep a silent consumer while it has delivery state. `evict_ended_sessions` removes the two together, so no
+        // delivery state outlives its consumer.
         self.slots
-            .forget_silent(self.node.now(), |slot| self.ledgers.knows(slot));
+            .forget_silent(self.node.now(), |slot| self.deliveries.knows(slot));
         self.slots.request_eviction();
         self.evict_ended_sessions();
         self.duplicate_names.forget();

@@ -75,14 +75,14 @@ impl DeliveryStates {
     /// Forgets a consumer, which then can no longer commit late. Also forgets its group if it was the group's last
     /// consumer.
     pub(super) fn forget(&self, slot: &ConsumerSlot) {
-        let mut ledgers = self.0.lock();
-        let is_unused = ledgers.get(&slot.group).is_some_and(|ledger| {
+        let mut deliveries = self.0.lock();
+        let is_unused = deliveries.get(&slot.group).is_some_and(|ledger| {
             let mut deliveries = ledger.deliveries.lock();
             deliveries.leave(&slot.consumer);
             deliveries.is_empty() && Arc::strong_count(ledger) == 1
         });
         if is_unused {
-            ledgers.remove(&slot.group);
+            deliveries.remove(&slot.group);
         }
     }
 
@@ -108,7 +108,7 @@ impl Coordinator {
         slot: &ConsumerSlot,
         change: impl FnOnce(&mut DeliveryTracker, Instant) -> T,
     ) -> T {
-        let ledger = self.ledgers.of(&slot.group);
+        let ledger = self.deliveries.of(&slot.group);
         let mut deliveries = ledger.deliveries.lock();
         let result = change(&mut deliveries, self.log.clock.now());
         if deliveries.take_released() {
@@ -120,7 +120,7 @@ impl Coordinator {
     /// Marks the records that a transaction has committed as no longer held by their consumers. The caller wakes the
     /// group's polls.
     pub(super) fn finish_deliveries(&self, group: &GroupName, positions: &[(PartitionId, Offset)]) {
-        let ledger = self.ledgers.of(group);
+        let ledger = self.deliveries.of(group);
         ledger
             .deliveries
             .lock()
@@ -128,7 +128,7 @@ impl Coordinator {
     }
 
     pub(super) fn stalls(&self, group: &GroupName, age_min: Duration) -> Vec<PartitionStall> {
-        let ledger = self.ledgers.of(group);
+        let ledger = self.deliveries.of(group);
         ledger
             .deliveries
             .lock()
@@ -142,7 +142,7 @@ impl Coordinator {
     ) -> DeliveryAllowance {
         // Create the group's delivery state if necessary. Holding a clone keeps `prune` from removing it before it has
         // its first consumer.
-        let _ledger = Arc::clone(self.ledgers.0.lock().entry(slot.group.clone()).or_default());
+        let _ledger = Arc::clone(self.deliveries.0.lock().entry(slot.group.clone()).or_default());
         let view = GroupView {
             coordinator: self,
             group: &slot.group,
@@ -170,7 +170,7 @@ impl Coordinator {
             group,
             members: OnceCell::new(),
         };
-        let ledger = self.ledgers.of(group);
+        let ledger = self.deliveries.of(group);
         let mut deliveries = ledger.deliveries.lock();
         deliveries.hand_over(self.log.clock.now(), partitions, to, &view)
     }

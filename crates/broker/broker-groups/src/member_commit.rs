@@ -75,7 +75,7 @@ impl Groups {
         may_rewind: bool,
     ) -> Result<bool, GroupError> {
         let _turn = slot.committing.lock().await;
-        let ledger = coordinator.ledgers.of(&slot.group);
+        let ledger = coordinator.deliveries.of(&slot.group);
         let _shared = ledger.commits.read().await;
 
         let commit = async |membership: &Membership, may_rewind: bool| {
@@ -116,7 +116,7 @@ impl Groups {
         slot: &ConsumerSlot,
         positions: &Positions,
     ) -> Result<Option<bool>, GroupError> {
-        let ledger = coordinator.ledgers.of(&slot.group);
+        let ledger = coordinator.deliveries.of(&slot.group);
         let _exclusive = ledger.commits.write().await;
         if !coordinator.with_deliveries(slot, |it, _| it.is_known(&slot.consumer)) {
             return Ok(None);

@@ -115,7 +115,7 @@ impl Groups {
         let mut moved = positions_of(&topic, cursor);
         moved.retain(|(id, to)| start(id) < *to);
 
-        let ledger = coordinator.ledgers.of(&group);
+        let ledger = coordinator.deliveries.of(&group);
         let exclusive = ledger.commits.write().await;
         let own = coordinator.with_machine(|it| it.staged(&group, transaction));
         let unstable = coordinator.unstable_partitions(&group);

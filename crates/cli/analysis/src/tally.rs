@@ -291,8 +291,8 @@ impl Receiver {
                 first.numbers.start
             }
         };
-        // While the sender was still active, its last messages may not have reached the receiver, so those within
-        // `MARGIN` of the stop are not expected. If the sender had finished by then, all of them are.
+        // If the sender finished before the receiver stopped, expect all its messages. Otherwise expect only those
+        // acknowledged at least `MARGIN` before the receiver stopped, because later ones may have been in flight.
         let has_finished = series.marks.last()?.acknowledged <= stopped;
         let until = stopped.saturating_sub(if has_finished { 0 } else { MARGIN });
         let before = marks.filter(|it| it.acknowledged <= until);

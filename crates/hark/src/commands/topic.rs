@@ -45,7 +45,7 @@ pub(crate) enum TopicCommand {
     Config(ConfigArgs),
     /// Change the mode of a topic while it is in use.
     Mode(ModeArgs),
-    /// Show how far each node is with a topic, and how far a change of mode has come.
+    /// Show how far each node is behind on a topic, and the progress of a change of mode.
     Progress {
         /// The topic.
         name: TopicName,

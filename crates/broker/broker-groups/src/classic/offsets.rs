@@ -49,7 +49,7 @@ impl Groups {
 
         // A commit without a member is a reset. No other commit may run at the same time, and afterwards consumers can
         // no longer commit the records that they received before it.
-        let ledger = coordinator.ledgers.of(group);
+        let ledger = coordinator.deliveries.of(group);
         let is_reset = fence.is_none();
         let _lock = if is_reset {
             (Some(ledger.commits.write().await), None)
@@ -148,7 +148,7 @@ impl Groups {
         partitions: PartitionSet,
     ) -> Result<Failures, ClassicError> {
         self.refresh_unless_known(&partitions).await?;
-        let ledger = coordinator.ledgers.of(group);
+        let ledger = coordinator.deliveries.of(group);
         let _exclusive = ledger.commits.write().await;
 
         let described = coordinator.description(group)?;

@@ -213,8 +213,7 @@ impl QueueHost {
 
     async fn add_as_source(&self, failed: &TopicName, own: &TopicName) -> Result<(), TopicError> {
         let topics = &self.services.topics;
-        // The failed topic may have been deleted since the queue's user created it. If so, create it again on that
-        // user's behalf.
+        // The dead-letter topic may have been deleted. If so, create it again on behalf of the queue's tenant.
         let tenant = self.state.lock().tenant().clone();
         let failed = Box::pin(topics.topic_to_publish(failed, Permit::Node));
         let failed = on_behalf_of(tenant, failed).await?;

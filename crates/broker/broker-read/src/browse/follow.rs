@@ -88,7 +88,8 @@ impl ReadService {
         (head(current, generations), surveys)
     }
 
-    /// Returns true if a generation is still open, or if its origin logs may not be fully replicated to this node yet.
+    /// Returns true if the topic has not closed, or is a gossip topic that this node stores. The records of other
+    /// nodes can still arrive after a gossip topic has closed.
     fn may_receive_records(&self, topic: &Arc<Topic>) -> bool {
         let is_closed = self
             .topics

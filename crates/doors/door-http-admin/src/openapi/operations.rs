@@ -225,7 +225,7 @@ fn topics() -> Vec<Operation> {
             .ok::<DeletedAnswer>("The topic is deleted."),
         op("POST /admin/topics/{topic}/mode", "switchMode", "Change the mode of a topic while it is in use")
             .body::<ModeRequest>().ok::<TopicAnswer>("The updated topic."),
-        op("GET /admin/topics/{topic}/progress", "topicProgress", "Show how far each node is with a topic")
+        op("GET /admin/topics/{topic}/progress", "topicProgress", "Show how far each node is behind on a topic")
             .ok::<ProgressAnswer>("The progress of the replicas, and of the latest change of mode or partitions."),
         op("POST /admin/topics/{topic}/delete-records", "deleteRecords", "Delete records before an offset")
             .body::<DeleteRecordsRequest>().ok::<PartitionAnswer>("The updated partition."),

@@ -1,10 +1,10 @@
 //! Reconciles the replay of retained messages with live messages, so that a subscriber never receives an older value
 //! for a name after a newer one, or the same value twice.
 //!
-//! A publish writes the companion topic first, and live messages wait during a replay. So the replay can send a
-//! retained value before its own message, and earlier messages with that name, have arrived from the topic. The session
-//! remembers the values that it has replayed, and skips those earlier messages. It also skips the value's own message
-//! if that was published before the subscription. A message that matches an older subscription is always delivered.
+//! A retained publish is stored twice: first as a value in the companion topic, and then as a message in the topic.
+//! Live messages wait during a replay, so the replay can overtake them. The session therefore remembers each replayed
+//! value, and skips older live messages with the same name. It also skips the message that set the value, if that was
+//! published before the subscription. A message that matches an older subscription is always delivered.
 //!
 //! A replay that was interrupted by a disconnect works the other way round. The session first delivers its backlog (the
 //! messages published while it was offline). The replay then resumes, and skips the values that the backlog has already

@@ -18,8 +18,8 @@ const OPENED_RUN_MAX: usize = 32;
 #[derive(Debug)]
 pub(crate) struct Changes {
     pub(crate) list: Vec<Change>,
-    /// True to merge changes into runs. Only the queues of share groups do so, because nodes below command version 19
-    /// can read neither runs nor share groups.
+    /// True to merge the changes of consecutive messages into runs. Nodes below command version 19 cannot read runs,
+    /// so only share groups use them: they require that version anyway.
     pub(crate) has_runs: bool,
 }
 
