@@ -37,6 +37,10 @@ class Publish(NamedTuple):
     body: bytes
     media_type: str
 
+    def to_all_replicas(self) -> "Publish":
+        separator = "&" if "?" in self.target else "?"
+        return self._replace(target=f"{self.target}{separator}acks=all")
+
     def begin(self, node: Node) -> HTTPConnection:
         connection = HTTPConnection(node.address, timeout=OPTIONS.deadline)
         connection.request("POST", self.target, self.body, {"content-type": self.media_type, "hark-no-redirect": "true"})
@@ -67,8 +71,13 @@ class Retries(Fixture):
             return
 
         [publish] = publishes
-        self._note_receipt(publish, eventually(lambda: publish.send(first)))
-        eventually(lambda: checks.has(second, publish.message) if not self.uncommitted else None)
+        if self.uncommitted:
+            # An open transaction hides the message from readers, so only its receipt can show that all nodes have it.
+            self._note_receipt(publish, eventually(lambda: publish.to_all_replicas().send(first)))
+        else:
+            self._note_receipt(publish, eventually(lambda: publish.send(first)))
+            eventually(lambda: checks.has(second, publish.message))
+
         receipt = eventually(lambda: publish.send(second))
         if not receipt.get("duplicate"):
             raise Failure(f"a retry on another node was stored again: {publish.message.value}, with its {marker}")
