@@ -200,7 +200,7 @@ fn read(mut command: clap::Command, arguments: &[OsString]) -> Result<Cli, clap:
     })?;
     let mut cli = Cli::from_arg_matches(&matches)?;
     cli.common.names_server = matches.value_source("server") == Some(ValueSource::CommandLine);
-    cli.common.login.origins = user_input::access::Origins::of(&matches);
+    cli.common.login.origins = user_input::access::SettingOrigins::of(&matches);
     cli.connection = connection_options(&matches);
     cli.unused = unused::UnusedOptions::of(&matches);
     cli.mistyped_variables = variables::mistyped(&command);
@@ -208,7 +208,7 @@ fn read(mut command: clap::Command, arguments: &[OsString]) -> Result<Cli, clap:
     if let (Some(Command::Serve(options)), Some((_, own))) =
         (&mut cli.command, matches.subcommand())
     {
-        options.sources = serve::Sources::of_arguments(own);
+        options.sources = serve::SettingSources::of_arguments(own);
     }
     Ok(cli)
 }

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use clap::{Args, ValueEnum};
 use hark_client::url::UrlText;
 use serde::{Deserialize, Deserializer};
-use serve::{ServeOptions, Sources};
+use serve::{ServeOptions, SettingSources};
 use terminal::context::{SERVER_DEFAULT, SERVER_DEFAULT_WITH_TLS};
 use terminal::exit::{Failure, Outcome};
 use terminal::list;
@@ -122,7 +122,7 @@ pub(crate) fn load(
     };
 
     if let Some(path) = common.config {
-        file.serve.sources = Sources::of_file(path, settings.serve_keys.clone());
+        file.serve.sources = SettingSources::of_file(path, settings.serve_keys.clone());
     }
     Ok((settings, file.serve))
 }

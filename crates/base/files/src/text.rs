@@ -20,7 +20,7 @@ pub use directory::{OpenDirectory, close_to_others};
 pub use encoding::{
     TextEncodingError, Utf16Error, ascii, decoded, utf_8_text, without_byte_order_mark,
 };
-pub use line_ends::{LineEndReader, LineEnds};
+pub use line_ends::{LineEndConverter, LineEndReader};
 pub use secret::ExposedFileError;
 pub use stream::Utf8Reader;
 

@@ -17,7 +17,7 @@ const ATTEMPTS_MAX: u32 = 2_500;
 static POOL: OnceLock<Pool> = OnceLock::new();
 static RESPONSE_POOLS: PoolRegistry = PoolRegistry::new();
 
-/// Returns the pool for decompressed batches. The first [`Memory`](crate::Memory) of the process sets its size.
+/// Returns the pool for decompressed batches. The first [`MemoryPools`](crate::MemoryPools) of the process sets its size.
 pub fn expanded() -> &'static Pool {
     POOL.get_or_init(|| Pool::new(MemoryPlan::default().expanded))
 }

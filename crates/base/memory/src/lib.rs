@@ -17,7 +17,7 @@ pub use evictable::Evictable;
 pub use expanded::{expanded, hold_expanded};
 pub use fair::{FairPool, PoolAccount, PoolShare};
 pub use limit::{LimitSource, MemoryLimit};
-pub use plan::{MQTT_CONNECTIONS_MAX, Memory, MemoryPlan};
+pub use plan::{MQTT_CONNECTIONS_MAX, MemoryPlan, MemoryPools};
 pub use pool::{Pool, PoolFull, Reservation};
 pub use pressure::watch;
 pub use upload::UploadReservation;

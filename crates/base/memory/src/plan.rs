@@ -150,13 +150,13 @@ impl Default for MemoryPlan {
 
 /// The memory pools of a running node. Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct Memory {
+pub struct MemoryPools {
     pub plan: MemoryPlan,
     pub requests: Pool,
     pub answers: Pool,
 }
 
-impl Memory {
+impl MemoryPools {
     pub fn new(plan: MemoryPlan) -> Self {
         let requests = Pool::new(plan.requests);
         let answers = Pool::new(plan.answers);
@@ -171,7 +171,7 @@ impl Memory {
     }
 }
 
-impl Default for Memory {
+impl Default for MemoryPools {
     fn default() -> Self {
         Self::new(MemoryPlan::default())
     }

@@ -23,9 +23,9 @@ const UNCOUNTED_BYTES: isize = 512 << 10;
 /// The default tenant represents the node itself, clients that use the node's token, and the clients of a cluster
 /// without logins. It has no limits, and nothing is charged to it.
 #[derive(Clone, Default)]
-pub struct Tenant(Option<Arc<Totals>>);
+pub struct Tenant(Option<Arc<TenantState>>);
 
-struct Totals {
+struct TenantState {
     name: Box<str>,
     counts: [AtomicUsize; Quota::COUNT],
     bytes: [AtomicUsize; Quota::COUNT],
@@ -54,7 +54,7 @@ pub trait TenantRegistry: fmt::Debug + Send + Sync {
 
 impl Tenant {
     pub fn new(name: &str, quotas: &Quotas, memory: TenantMemory) -> Self {
-        let this = Self(Some(Arc::new(Totals {
+        let this = Self(Some(Arc::new(TenantState {
             name: name.into(),
             counts: Default::default(),
             bytes: Default::default(),
@@ -207,7 +207,7 @@ impl Tenant {
     }
 }
 
-impl Totals {
+impl TenantState {
     const fn busy_until(&self, rate: Quota) -> Option<&AtomicU64> {
         let [received, sent] = &self.busy_until;
         match rate {

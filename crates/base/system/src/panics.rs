@@ -15,13 +15,13 @@ thread_local! {
 pin_project_lite::pin_project! {
     /// A future that serves requests; see [`contain`].
     #[derive(Debug)]
-    pub struct PanicContained<F> {
+    pub struct ContainedFuture<F> {
         #[pin]
         future: Option<F>,
     }
 
     // Dropping a cancelled request runs its destructors, so panics in them are contained too.
-    impl<F> PinnedDrop for PanicContained<F> {
+    impl<F> PinnedDrop for ContainedFuture<F> {
         fn drop(this: Pin<&mut Self>) {
             let _restore = ContainmentGuard::after_marking(true);
             this.project().future.set(None);
@@ -33,8 +33,8 @@ pin_project_lite::pin_project! {
 struct ContainmentGuard(bool);
 
 /// Marks a task that serves only requests, so that a panic in it leaves the node running.
-pub const fn contain<F: Future>(future: F) -> PanicContained<F> {
-    PanicContained {
+pub const fn contain<F: Future>(future: F) -> ContainedFuture<F> {
+    ContainedFuture {
         future: Some(future),
     }
 }
@@ -53,7 +53,7 @@ pub fn inherit<T>(work: impl FnOnce() -> T) -> impl FnOnce() -> T {
     }
 }
 
-impl<F: Future> Future for PanicContained<F> {
+impl<F: Future> Future for ContainedFuture<F> {
     type Output = F::Output;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {

@@ -18,7 +18,7 @@ use tokio::task::{AbortHandle, JoinHandle, JoinSet};
 pub use self::backoff::Backoff;
 pub use self::join::{JoinAll, join_all, try_join_all};
 pub use self::log_limiter::LogRateLimiter;
-pub use self::stream::Concurrently;
+pub use self::stream::ConcurrentStreamExt;
 
 /// Spawns a task on the current runtime.
 pub fn spawn(task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {

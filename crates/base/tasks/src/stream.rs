@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 type Numbered<'a> = BoxStream<'a, BoxFuture<'a, u64>>;
 
 /// The equivalents of `buffered` and `buffer_unordered`.
-pub trait Concurrently<'a, T> {
+pub trait ConcurrentStreamExt<'a, T> {
     /// Runs up to `limit` futures at once, and yields their outputs in the stream's order.
     fn run_in_order(self, limit: usize) -> BoxStream<'a, T>;
 
@@ -20,7 +20,7 @@ pub trait Concurrently<'a, T> {
     fn run_unordered(self, limit: usize) -> BoxStream<'a, T>;
 }
 
-impl<'a, T: Send + 'a, S> Concurrently<'a, T> for S
+impl<'a, T: Send + 'a, S> ConcurrentStreamExt<'a, T> for S
 where
     S: Stream<Item: Future<Output = T> + Send + 'a> + Send + 'a,
 {

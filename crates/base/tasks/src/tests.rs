@@ -3,7 +3,7 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, stream};
 use tokio::time::{Instant, sleep};
 
-use crate::{Concurrently as _, join_all, try_join_all};
+use crate::{ConcurrentStreamExt as _, join_all, try_join_all};
 
 async fn after(seconds: &u64) -> &u64 {
     sleep(Duration::from_secs(*seconds)).await;

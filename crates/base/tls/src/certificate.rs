@@ -55,13 +55,13 @@ pub struct Certificate {
 /// would reject some that TLS accepts, such as one with a UUID as the identifier of an unrelated extension.
 #[derive(Sequence)]
 struct SignedCertificate<'a> {
-    body: Body<'a>,
+    body: TbsCertificate<'a>,
     signature_algorithm: AnyRef<'a>,
     signature: BitStringRef<'a>,
 }
 
 #[derive(Sequence)]
-struct Body<'a> {
+struct TbsCertificate<'a> {
     #[asn1(context_specific = "0", default = "Default::default")]
     version: Version,
     serial_number: AnyRef<'a>,

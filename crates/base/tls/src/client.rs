@@ -10,7 +10,7 @@ use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::UnixTime;
 
 use crate::files::about;
-use crate::verifier::{AnyCertificate, Verifier};
+use crate::verifier::{AnyCertificateVerifier, Verifier};
 use crate::{Authorities, CertificateReport, Identity, TlsError, TlsRole, provider};
 
 #[derive(Debug, Clone, Copy)]
@@ -46,7 +46,7 @@ pub fn client_config(
             .with_custom_certificate_verifier(Arc::new(verifier(path)?)),
         TrustRoots::Anybody => builder
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(AnyCertificate(provider()))),
+            .with_custom_certificate_verifier(Arc::new(AnyCertificateVerifier(provider()))),
     };
     let Some(identity) = identity else {
         return Ok(builder.with_no_client_auth());

@@ -30,7 +30,7 @@ pub struct Identity {
 
 /// The contents of an [`Identity`]: a key, and the chain of its certificate.
 #[derive(Debug)]
-pub struct KeyedChain {
+pub struct LoadedIdentity {
     pub key: PrivateKeyDer<'static>,
     pub(crate) chain: Chain,
     pub(crate) files: Identity,
@@ -50,13 +50,13 @@ pub struct Fingerprint(Vec<u8>);
 
 impl Identity {
     /// Reads both files, and finds the certificate that matches the key.
-    pub fn read(&self) -> Result<KeyedChain, TlsError> {
+    pub fn read(&self) -> Result<LoadedIdentity, TlsError> {
         let mut certificates = certificates(&self.certificate, ExpectedObject::Certificate)?;
         let key = private_key(&self.key)?;
         let Some((at, key)) = key.find_in(&certificates) else {
             return Err(self.mismatch(&certificates, &key));
         };
-        Ok(KeyedChain {
+        Ok(LoadedIdentity {
             key,
             chain: Chain::new(certificates.remove(at), certificates),
             files: self.clone(),
@@ -83,7 +83,7 @@ impl Identity {
     }
 }
 
-impl KeyedChain {
+impl LoadedIdentity {
     pub const fn leaf(&self) -> &Certificate {
         &self.chain.leaf
     }

@@ -19,7 +19,7 @@ use std::sync::Arc;
 
 use rustls::crypto::CryptoProvider;
 
-pub use self::files::{Authorities, Fingerprint, Identity, KeyedChain, TlsError};
+pub use self::files::{Authorities, Fingerprint, Identity, LoadedIdentity, TlsError};
 pub use certificate::{Certificate, Subject, TlsRole};
 pub use client::{TrustRoots, client_config};
 pub use contents::PemContents;

@@ -8,7 +8,7 @@ use sorted::{Order as _, SortedMap};
 
 use crate::advice::{reissue, unusable_authority};
 use crate::certificate::{Certificate, TlsRole};
-use crate::files::{Authorities, KeyedChain};
+use crate::files::{Authorities, LoadedIdentity};
 
 /// The time before a certificate's expiry at which warnings begin.
 const EXPIRY_NOTICE: Duration = Duration::from_secs(14 * 24 * 3600);
@@ -35,7 +35,7 @@ impl CertificateReport {
     pub fn add_chain(
         &mut self,
         option: &str,
-        identity: &KeyedChain,
+        identity: &LoadedIdentity,
         purposes: &[TlsRole],
         remedy: &'static str,
     ) {

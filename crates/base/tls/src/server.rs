@@ -31,11 +31,11 @@ pub struct ServerTls(Arc<ReloadableConfig>);
 struct ReloadableConfig {
     files: ServerFiles,
     current: RwLock<LoadedConfig>,
-    last_read: Mutex<LastRead>,
+    last_read: Mutex<ReloadState>,
 }
 
 #[derive(Debug)]
-struct LastRead {
+struct ReloadState {
     fingerprint: Fingerprint,
     /// A configuration from changed files that was not applied because fewer clients would accept it, for example
     /// because its certificate is not valid yet. It is applied once it becomes valid, or once the current one expires.
@@ -62,7 +62,7 @@ enum ChainUsability {
 impl ServerTls {
     /// Reads the files. A certificate that clients will refuse is loaded too, and appears in the [`CertificateReport`].
     pub fn load(files: ServerFiles) -> Result<Self, TlsError> {
-        let last_read = LastRead {
+        let last_read = ReloadState {
             fingerprint: files.fingerprint(),
             pending: None,
         };

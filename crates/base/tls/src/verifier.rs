@@ -21,7 +21,7 @@ pub(crate) struct Verifier {
 
 /// A verifier that only checks that the server has the key of its certificate.
 #[derive(Debug)]
-pub(crate) struct AnyCertificate(pub(crate) Arc<CryptoProvider>);
+pub(crate) struct AnyCertificateVerifier(pub(crate) Arc<CryptoProvider>);
 
 /// Returns the underlying `webpki` error of a certificate error for which rustls has no variant.
 pub(crate) fn reason(error: &CertificateError) -> Option<&webpki::Error> {
@@ -80,7 +80,7 @@ impl ServerCertVerifier for Verifier {
     }
 }
 
-impl ServerCertVerifier for AnyCertificate {
+impl ServerCertVerifier for AnyCertificateVerifier {
     fn verify_server_cert(
         &self,
         _: &CertificateDer<'_>,

@@ -24,7 +24,8 @@ pub use records::Records;
 pub use signature::Signature;
 
 use header::{
-    APPEND_TIME_BIT, CONTROL_BIT, CRC_COVERS_FROM, Fields, TRANSACTIONAL_BIT, head_of, wire_epoch,
+    APPEND_TIME_BIT, CONTROL_BIT, CRC_COVERS_FROM, RawHeader, TRANSACTIONAL_BIT, head_of,
+    wire_epoch,
 };
 
 /// A complete batch whose size, checksum and counts have been validated. The records are validated during iteration.
@@ -50,7 +51,7 @@ impl Batch {
                 found: bytes.len(),
             });
         };
-        let fields = Fields::read(head_of(&bytes)?);
+        let fields = RawHeader::read(head_of(&bytes)?);
         let computed = crc32c::crc32c(covered);
         if computed != fields.crc {
             return Err(BatchError::Crc {
@@ -65,12 +66,12 @@ impl Batch {
     /// Like [`Self::parse`], but normalizes a client's batch. Missing timestamps (−1) become the log append time `now`.
     /// A transaction marker, which has a producer id but no sequence, loses its producer id.
     pub fn parse_of_client(bytes: Bytes, now: Timestamp) -> Result<Self, BatchError> {
-        let stamp = |fields: &mut Fields| {
+        let stamp = |fields: &mut RawHeader| {
             fields.base_timestamp = now.as_millis();
             fields.max_timestamp = now.as_millis();
             fields.attributes |= APPEND_TIME_BIT;
         };
-        let set_free = |fields: &mut Fields| fields.producer_id = -1;
+        let set_free = |fields: &mut RawHeader| fields.producer_id = -1;
         // The recursion ends because each repair removes the error that triggered it. `parse` verifies the checksum
         // first, so recomputing the checksum after a repair hides no corruption.
         match Self::parse(bytes.clone()) {
@@ -79,7 +80,7 @@ impl Batch {
             }
             Err(BatchError::Producer {
                 base_sequence: -1, ..
-            }) if head_of(&bytes).is_ok_and(|head| Fields::read(head).is_control()) => {
+            }) if head_of(&bytes).is_ok_and(|head| RawHeader::read(head).is_control()) => {
                 Self::parse_of_client(with_checksum(rewritten(bytes, set_free)), now)
             }
             parsed => parsed,
@@ -188,8 +189,8 @@ impl Batch {
     /// This also clears the marker that a batch with a message id carries in its producer epoch field.
     #[must_use]
     pub fn without_producer(mut self) -> Self {
-        let producer = |it: Fields| (it.producer_id, it.producer_epoch, it.base_sequence);
-        if head_of(&self.bytes).is_ok_and(|head| producer(Fields::read(head)) != (-1, -1, -1)) {
+        let producer = |it: RawHeader| (it.producer_id, it.producer_epoch, it.base_sequence);
+        if head_of(&self.bytes).is_ok_and(|head| producer(RawHeader::read(head)) != (-1, -1, -1)) {
             self.header.producer = None;
             self.header.is_transactional = false;
             self.bytes = with_checksum(rewritten(self.bytes, |fields| {
@@ -244,12 +245,12 @@ fn with_checksum(bytes: Bytes) -> Bytes {
 }
 
 /// Changes header fields in place, or in a copy if the buffer is shared.
-fn rewritten(bytes: Bytes, change: impl FnOnce(&mut Fields)) -> Bytes {
+fn rewritten(bytes: Bytes, change: impl FnOnce(&mut RawHeader)) -> Bytes {
     let mut bytes = bytes
         .try_into_mut()
         .unwrap_or_else(|shared| BytesMut::from(&*shared));
     if let Some(head) = bytes.first_chunk_mut::<HEADER_BYTES>() {
-        let mut fields = Fields::read(head);
+        let mut fields = RawHeader::read(head);
         change(&mut fields);
         fields.write(head);
     }

@@ -17,7 +17,7 @@
 //! A cursor that would exceed [`CURSOR_IN_HEAD_BYTES_MAX`] uses version 2, in which [`dense`] positions replace the
 //! count and positions. Shorter cursors stay in version 1, so that earlier releases can read them.
 //!
-//! A cursor with a [`Snapshot`] uses version 3. Its dense positions are followed by one byte for the snapshot's
+//! A cursor with a [`SnapshotProgress`] uses version 3. Its dense positions are followed by one byte for the snapshot's
 //! variant. If the variant holds an end cursor, that cursor's topic id and dense positions come next.
 
 mod browse;
@@ -62,13 +62,13 @@ pub struct Cursor {
     topic: TopicId,
     /// Sorted by partition, without duplicates.
     positions: Vec<(PartitionIndex, Offset)>,
-    snapshot: Option<Box<Snapshot>>,
+    snapshot: Option<Box<SnapshotProgress>>,
 }
 
 /// The progress of a reader that began with a snapshot, which is the newest record of each key. The cursor in a variant
 /// marks the end of the snapshot, and has no snapshot of its own.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Snapshot {
+pub enum SnapshotProgress {
     /// The reader is reading the snapshot. Before this end, it skips each record whose key has a newer record.
     Skipping(Cursor),
     /// The reader no longer skips records that way, but may still lack some keys. Once it has reached this end, it has
@@ -136,16 +136,17 @@ impl Cursor {
             && positions.all(|(index, at)| self.position(*index).unwrap_or_default() >= *at)
     }
 
-    pub fn snapshot(&self) -> Option<&Snapshot> {
+    pub fn snapshot(&self) -> Option<&SnapshotProgress> {
         self.snapshot.as_deref()
     }
 
     /// Returns true if the reader began with a snapshot, and has not received all keys yet.
     pub fn is_in_snapshot(&self) -> bool {
-        self.snapshot().is_some_and(|it| *it != Snapshot::Complete)
+        self.snapshot()
+            .is_some_and(|it| *it != SnapshotProgress::Complete)
     }
 
-    pub fn with_snapshot(mut self, snapshot: Option<Snapshot>) -> Self {
+    pub fn with_snapshot(mut self, snapshot: Option<SnapshotProgress>) -> Self {
         self.snapshot = snapshot.map(Box::new);
         self
     }
@@ -206,11 +207,13 @@ impl Cursor {
             _ => dense::put(&mut bytes, &self.positions),
         }
         bytes.extend(self.snapshot().map(|it| match it {
-            Snapshot::Completing(_) => 0,
-            Snapshot::Skipping(_) => 1,
-            Snapshot::Complete => 2,
+            SnapshotProgress::Completing(_) => 0,
+            SnapshotProgress::Skipping(_) => 1,
+            SnapshotProgress::Complete => 2,
         }));
-        if let Some(Snapshot::Skipping(end) | Snapshot::Completing(end)) = self.snapshot() {
+        if let Some(SnapshotProgress::Skipping(end) | SnapshotProgress::Completing(end)) =
+            self.snapshot()
+        {
             bytes.extend_from_slice(end.topic.as_bytes());
             dense::put(&mut bytes, &end.positions);
         }
@@ -282,9 +285,9 @@ fn read_content(content: &[u8]) -> Result<Cursor, ReadFault> {
     let mut cursor = read_place(&mut reader, version)?;
     if version == VERSION_SNAPSHOT {
         let snapshot = match reader.u8()? {
-            0 => Snapshot::Completing(read_place(&mut reader, version)?),
-            1 => Snapshot::Skipping(read_place(&mut reader, version)?),
-            2 => Snapshot::Complete,
+            0 => SnapshotProgress::Completing(read_place(&mut reader, version)?),
+            1 => SnapshotProgress::Skipping(read_place(&mut reader, version)?),
+            2 => SnapshotProgress::Complete,
             _ => return Err(ReadFault::Varint),
         };
         cursor = cursor.with_snapshot(Some(snapshot));

@@ -24,7 +24,7 @@ const QUEUE_TIMEOUT: Duration = Duration::from_secs(30);
 const STACK_BYTES: usize = 256 << 10;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum CheckPriority {
+pub(super) enum LoginCheckPriority {
     /// The passwords of ordinary and unknown users.
     Bulk,
     /// The passwords of administrators, new passwords, and proofs that need no hashing.
@@ -32,12 +32,12 @@ pub(super) enum CheckPriority {
 }
 
 #[derive(Debug)]
-pub(super) struct CheckQueues {
+pub(super) struct LoginCheckQueues {
     bulk: Arc<Semaphore>,
     express: Arc<Semaphore>,
 }
 
-impl Default for CheckQueues {
+impl Default for LoginCheckQueues {
     /// Limits bulk checks to half of the processors, and express checks to one at a time. A low thread priority is not
     /// enough: it has no effect under a container's CPU quota, or on macOS.
     fn default() -> Self {
@@ -49,15 +49,15 @@ impl Default for CheckQueues {
     }
 }
 
-impl CheckQueues {
+impl LoginCheckQueues {
     /// Waits for a permit to run a check. Permits are granted in order of arrival.
     pub(super) async fn turn(
         &self,
-        lane: CheckPriority,
+        lane: LoginCheckPriority,
     ) -> Result<OwnedSemaphorePermit, AccessError> {
         let queue = match lane {
-            CheckPriority::Bulk => &self.bulk,
-            CheckPriority::Express => &self.express,
+            LoginCheckPriority::Bulk => &self.bulk,
+            LoginCheckPriority::Express => &self.express,
         };
         match timeout(QUEUE_TIMEOUT, Arc::clone(queue).acquire_owned()).await {
             Ok(Ok(turn)) => Ok(turn),
@@ -66,7 +66,7 @@ impl CheckQueues {
     }
 }
 
-impl CheckPriority {
+impl LoginCheckPriority {
     pub(super) fn of(proof: &LoginProof, catalog: &Catalog) -> Self {
         match proof {
             LoginProof::Password { user, .. } if !is_administrator(catalog, user) => Self::Bulk,

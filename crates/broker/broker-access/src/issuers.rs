@@ -41,13 +41,13 @@ pub struct IssuerDescription {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct KeyFetches {
+pub(super) struct KeyFetchTracker {
     fetcher: OnceLock<Box<dyn KeyFetcher>>,
-    by_issuer: Mutex<HashMap<String, IssuerFetches>>,
+    by_issuer: Mutex<HashMap<String, IssuerFetchState>>,
 }
 
 #[derive(Debug, Default)]
-struct IssuerFetches {
+struct IssuerFetchState {
     /// The start time of the last fetch. Each fetch holds this lock until it has finished.
     started: Arc<tokio::sync::Mutex<Option<Instant>>>,
     /// The issuer's catalog entry at the time of the last fetch. `keys` and `error` are valid only while that entry is
@@ -58,7 +58,7 @@ struct IssuerFetches {
     error: Option<String>,
 }
 
-impl KeyFetches {
+impl KeyFetchTracker {
     /// Returns the issuer's keys in the catalog, and those that this node has fetched since.
     pub(super) fn keys_of(&self, issuer: &Arc<Issuer>) -> Keys {
         let fetched = self.read(issuer, |it| Some(it.keys.clone()));
@@ -69,7 +69,7 @@ impl KeyFetches {
         self.read(issuer, |it| it.error.clone())
     }
 
-    fn read<T>(&self, issuer: &Arc<Issuer>, read: fn(&IssuerFetches) -> Option<T>) -> Option<T> {
+    fn read<T>(&self, issuer: &Arc<Issuer>, read: fn(&IssuerFetchState) -> Option<T>) -> Option<T> {
         let all = self.by_issuer.lock();
         let fetches = all.get(&issuer.name);
         read(fetches.filter(|it| it.base.as_ref() == Some(issuer))?)

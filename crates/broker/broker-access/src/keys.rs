@@ -7,7 +7,7 @@ use broker_api::LoginOptions;
 use broker_api::error::{AccessDenied, PermissionError};
 use broker_partitions::node::tenants::TENANT_HEADER;
 use catalog::Catalog;
-use login::{Names, Operation, Resource, Target, UserRights, has_mqtt_names};
+use login::{NameSelector, Operation, Resource, Target, UserRights, has_mqtt_names};
 use model::{Record, TopicName};
 use wire::mqtt::{RETAINED_SUFFIX, name_of};
 
@@ -55,16 +55,16 @@ impl KeyRights {
         if operation == Operation::Write {
             self.check_user_header()?;
         }
-        self.check(operation, Names::All)
+        self.check(operation, NameSelector::All)
     }
 
     /// Checks a right on one key. A key that is not a valid MQTT name reaches no subscriber, so any writer of the topic
     /// may use it.
     pub fn check_key(&self, operation: Operation, key: &[u8]) -> Result<(), AccessDenied> {
         let names = match name_of(key) {
-            Some(name) => Names::One(name),
+            Some(name) => NameSelector::One(name),
             None if operation == Operation::Write => return Ok(()),
-            None => Names::All,
+            None => NameSelector::All,
         };
         self.check(operation, names)
     }
@@ -80,7 +80,7 @@ impl KeyRights {
         Ok(())
     }
 
-    fn check(&self, operation: Operation, names: Names<'_>) -> Result<(), AccessDenied> {
+    fn check(&self, operation: Operation, names: NameSelector<'_>) -> Result<(), AccessDenied> {
         let target = Target::Records(&self.catalog, &self.topic, names);
         let user = self.rights.user();
         let topic = Resource::Topic(&self.topic);

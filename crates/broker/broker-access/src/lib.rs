@@ -38,9 +38,9 @@ use parking_lot::RwLock;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use self::checks::CheckQueues;
+use self::checks::LoginCheckQueues;
 pub use self::import::{AccessImport, ImportOutcome};
-use self::issuers::KeyFetches;
+use self::issuers::KeyFetchTracker;
 pub use self::issuers::{IssuerDescription, KeyFetcher};
 use self::jwt_login::JwtSessions;
 pub use self::keys::KeyRights;
@@ -60,8 +60,8 @@ pub struct AccessControl {
     changes: watch::Sender<Arc<Catalog>>,
     logins: LoginState,
     jwt_sessions: RwLock<JwtSessions>,
-    fetches: KeyFetches,
-    checks: CheckQueues,
+    fetches: KeyFetchTracker,
+    checks: LoginCheckQueues,
 }
 
 impl AccessControl {
@@ -71,8 +71,8 @@ impl AccessControl {
             rules: RwLock::default(),
             logins: LoginState::default(),
             jwt_sessions: RwLock::default(),
-            fetches: KeyFetches::default(),
-            checks: CheckQueues::default(),
+            fetches: KeyFetchTracker::default(),
+            checks: LoginCheckQueues::default(),
             node,
             remote,
         })

@@ -17,7 +17,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::AccessControl;
-use super::checks::CheckPriority;
+use super::checks::LoginCheckPriority;
 use super::jwt_login::jwt_in;
 use super::principal::{Identity, LoginMethod, Principal, Session, account_of};
 
@@ -112,7 +112,7 @@ impl AccessControl {
             return Box::pin(self.log_in_with_jwt(token, client)).await;
         }
 
-        let lane = CheckPriority::of(proof, &self.node.catalog());
+        let lane = LoginCheckPriority::of(proof, &self.node.catalog());
         let permit = loop {
             // A client often opens many connections at once; they all reuse the result of the first check.
             if let Some(outcome) = self.cached_outcome(options, proof, client) {
@@ -239,7 +239,7 @@ impl AccessControl {
         &self,
         proof: &LoginProof,
         client: IpAddr,
-        lane: CheckPriority,
+        lane: LoginCheckPriority,
     ) -> Result<Principal, AccessError> {
         let catalog = self.node.catalog();
         let keys = password_keys(&catalog, proof);
@@ -307,7 +307,7 @@ impl AccessControl {
         client: IpAddr,
         keys: Option<&PasswordKeys>,
         proof: &LoginProof,
-        lane: CheckPriority,
+        lane: LoginCheckPriority,
     ) {
         let remember = |credential: &ScramCredential, secret: &[u8]| {
             let mut verified = self.logins.verified.write();

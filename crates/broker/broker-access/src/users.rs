@@ -12,7 +12,7 @@ use login::{Account, AclEntry, PasswordKeys, Secret, Token, TokenEntry};
 use model::Timestamp;
 use model::limits::TOKENS_PER_USER_MAX;
 
-use super::checks::CheckPriority;
+use super::checks::LoginCheckPriority;
 use super::principal::account_of;
 use super::{AccessControl, Permit};
 
@@ -273,7 +273,7 @@ impl AccessControl {
 
     async fn derive_keys(&self, password: Secret) -> Result<PasswordKeys, AccessError> {
         login::check_password(password.exposed())?;
-        let slot = self.checks.turn(CheckPriority::Express).await?;
+        let slot = self.checks.turn(LoginCheckPriority::Express).await?;
         let entropy = Arc::clone(&self.node.entropy);
         let keys = unblock(move || {
             let _slot = slot;

@@ -41,7 +41,7 @@ impl From<Option<TopicId>> for ExpectedTopic {
 
 /// A topic's name, or the id of its chain, which is the id of its oldest predecessor.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum TopicKey {
+pub enum TopicNameOrId {
     Name(TopicName),
     Id(TopicId),
 }
@@ -49,7 +49,7 @@ pub enum TopicKey {
 /// A long-polling read of stored batches. Partitions are served in the order of the request.
 #[derive(Debug, Clone)]
 pub struct ChainReadRequest {
-    pub topics: Vec<(TopicKey, Vec<ChainPosition>)>,
+    pub topics: Vec<(TopicNameOrId, Vec<ChainPosition>)>,
     /// The bytes to wait for, in all partitions together.
     pub min_bytes: usize,
     /// The size limit of the response. Only the response's first batch may exceed a limit, whether that is this one,

@@ -28,7 +28,7 @@ pub struct CommittedOffset {
 
 /// The failure of a whole request.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-pub enum ClassicError {
+pub enum ClassicGroupError {
     /// The request was not allowed, or did not reach a working coordinator.
     #[error(transparent)]
     Failed(#[from] GroupError),
@@ -51,7 +51,7 @@ pub enum OffsetError {
     Refused(groups::Error),
 }
 
-impl From<AccessDenied> for ClassicError {
+impl From<AccessDenied> for ClassicGroupError {
     fn from(denied: AccessDenied) -> Self {
         Self::Failed(denied.into())
     }

@@ -30,7 +30,8 @@ mod trim;
 pub use self::access::AccessError;
 pub use self::backup::BackupError;
 pub use self::causes::{
-    InvalidGrowth, InvalidSetting, LimitExceeded, RegistrationBlocker, StoreFailure, TopicRef,
+    InvalidPartitionIncrease, InvalidSetting, LimitExceeded, RegistrationBlocker, StoreFailure,
+    TopicRef,
 };
 pub use self::denied::{
     AccessDenied, COPY_SOURCES_MAX, DerivedDenial, LoginError, MissingRight, OwnedResource,

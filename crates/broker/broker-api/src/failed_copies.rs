@@ -16,7 +16,7 @@ const QUEUE_HEADER: &[u8] = b"hark-failed-queue";
 
 /// The queue and topic from which a message was copied to a failed (dead-letter) topic.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct CopySource {
+pub struct DeadLetterSource {
     pub queue: String,
     pub topic: TopicName,
 }
@@ -25,11 +25,11 @@ pub struct CopySource {
 ///
 /// Holds up to `COPY_SOURCES_MAX` + 1 entries, so that the caller can detect that the limit is exceeded.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct FailedCopies(pub SortedSet<CopySource>);
+pub struct DeadLetterSources(pub SortedSet<DeadLetterSource>);
 
-impl FailedCopies {
+impl DeadLetterSources {
     pub fn among<'a>(records: impl IntoIterator<Item = &'a Record>) -> Self {
-        Self::from_sources(records.into_iter().filter_map(CopySource::of))
+        Self::from_sources(records.into_iter().filter_map(DeadLetterSource::of))
     }
 
     /// Finds the sources in a batch. Skips decoding the records unless their raw bytes contain the header's name.
@@ -38,10 +38,10 @@ impl FailedCopies {
             return Self::default();
         }
         let records = records.clone().map_while(Result::ok);
-        Self::from_sources(records.filter_map(|(_, record)| CopySource::of(&record)))
+        Self::from_sources(records.filter_map(|(_, record)| DeadLetterSource::of(&record)))
     }
 
-    fn from_sources(sources: impl Iterator<Item = CopySource>) -> Self {
+    fn from_sources(sources: impl Iterator<Item = DeadLetterSource>) -> Self {
         let mut distinct = SortedSet::new();
         for source in sources {
             distinct.insert(source);
@@ -53,7 +53,7 @@ impl FailedCopies {
     }
 }
 
-impl CopySource {
+impl DeadLetterSource {
     pub fn of(record: &Record) -> Option<Self> {
         let queue: String = failure_fact(record, "queue")?;
         let topic = failure_fact(record, "topic")?;

@@ -50,7 +50,7 @@ pub use self::chain::*;
 pub use self::classic::*;
 pub use self::configuration::*;
 pub use self::diagnosis::{DiagnosticFinding, GroupReport};
-pub use self::failed_copies::{CopySource, FAILURE_PREFIX, FailedCopies, failure_fact};
+pub use self::failed_copies::{DeadLetterSource, DeadLetterSources, FAILURE_PREFIX, failure_fact};
 pub use self::groups::*;
 pub use self::health::{EdgeReport, NodeHealth, RepairStats, StoreCondition, headroom_of};
 pub use self::ids::{

@@ -14,7 +14,7 @@ use catalog::{Catalog, Command, ConfinementChanges, Refusal};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use model::{Offset, TopicId};
 use seglog::Store;
-use tasks::Concurrently as _;
+use tasks::ConcurrentStreamExt as _;
 use wire::{Batch, CompactedRange};
 
 use crate::Backups;

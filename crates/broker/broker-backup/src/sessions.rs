@@ -6,7 +6,7 @@ use broker_api::error::{BackupError, TopicError};
 use futures_util::{StreamExt as _, stream};
 use model::{PartitionIndex, TopicName};
 use mqtt::StoredSession;
-use tasks::Concurrently as _;
+use tasks::ConcurrentStreamExt as _;
 
 use crate::Backups;
 

@@ -22,5 +22,5 @@ pub use self::host::{
 };
 pub use self::log::{LogChunk, PendingAppend, ReplayedState, StateLog, batches};
 pub use self::ordered::{LogOwner, LogValue, OrderedLog, PendingWrites};
-pub use self::route::{CoordinatorLocation, Failover};
+pub use self::route::{CoordinatorLocation, FailoverDeadline};
 pub use self::topic::StateTopic;

@@ -22,7 +22,7 @@ pub struct CoordinatorLocation {
 
 /// The period in which a request is repeated because its coordinator is unavailable.
 #[derive(Debug, Clone, Copy)]
-pub struct Failover {
+pub struct FailoverDeadline {
     until: Instant,
 }
 
@@ -45,7 +45,7 @@ impl CoordinatorLocation {
     }
 }
 
-impl Failover {
+impl FailoverDeadline {
     pub fn lasting(limit: Duration) -> Self {
         Self {
             until: Instant::now() + limit,

@@ -14,7 +14,7 @@ use catalog::NodeState;
 use futures_util::{StreamExt, stream};
 use model::{Mode, NodeId, Offset, TopicId};
 use sorted::{Order as _, SortedMap};
-use tasks::Concurrently as _;
+use tasks::ConcurrentStreamExt as _;
 use tokio::time::{Instant, sleep};
 
 use super::Gossip;

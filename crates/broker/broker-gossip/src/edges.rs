@@ -21,18 +21,18 @@ use parking_lot::Mutex;
 use sorted::SortedMap;
 use tokio::sync::Notify;
 
-use self::parents::Parents;
+use self::parents::ParentHubs;
 use crate::Gossip;
 use crate::rpc::EdgeTopicAttachment;
 
 #[derive(Debug, Default)]
-pub(crate) struct Edges {
+pub(crate) struct EdgeGossip {
     pub(crate) feeds: Mutex<EdgeFeeds>,
     /// The parent hub of each topic. Used only on an edge node.
     ///
     /// Hold this lock while stopping the feed to a former parent. Otherwise the topic could attach to the same hub
     /// again in between, and the stop would end the new feed.
-    parents: Mutex<Parents>,
+    parents: Mutex<ParentHubs>,
     parents_changed: Notify,
     /// Held while a topic's candidate parents are computed and set, so that an outdated list cannot replace a newer
     /// one.

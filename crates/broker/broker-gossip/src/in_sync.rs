@@ -18,14 +18,14 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use broker_partitions::revision::RevisionCounter;
 use broker_partitions::topic::GossipTopic;
-use broker_partitions::topic::gossiped::Holder;
+use broker_partitions::topic::gossiped::HoldingHub;
 use broker_remote::version::VERSION_OF_SYNC_CHECKS;
 use model::{Instant, NodeId, TopicId};
 use parking_lot::Mutex;
 use sorted::{SortedMap, SortedSet};
 use tokio::sync::Notify;
 
-use self::checking::FullCheck;
+use self::checking::FullSyncCheck;
 use crate::Gossip;
 
 /// The reason why a node is not in sync.
@@ -42,7 +42,7 @@ pub enum SyncObstacle {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct SyncState {
+pub(crate) struct InSyncState {
     /// False while this node registers the topics that it found at startup. Afterwards, a topic that it sees for the first time
     /// is newly created.
     pub(crate) has_started: AtomicBool,
@@ -51,7 +51,7 @@ pub(crate) struct SyncState {
     verdicts: Mutex<SortedMap<NodeId, SyncVerdict>>,
     /// The number of times that [`Gossip::check_in_sync`] has requested a check of all replicas.
     requests: AtomicU64,
-    last_full_check: Mutex<Option<FullCheck>>,
+    last_full_check: Mutex<Option<FullSyncCheck>>,
     check_wanted: Notify,
     /// Advanced at the end of each check.
     checked: RevisionCounter,
@@ -103,7 +103,7 @@ impl Gossip {
     fn generation_in(&self, topic: &GossipTopic, node: NodeId) -> Option<u64> {
         let incarnation = self.node.catalog().node(node)?.incarnation;
         match topic.gossip.holders.lock().as_deref() {
-            Some(holders) => Some(Holder::find(holders, node, incarnation)?.generation),
+            Some(holders) => Some(HoldingHub::find(holders, node, incarnation)?.generation),
             None => self.sync.has_started.load(Ordering::SeqCst).then_some(0),
         }
     }
@@ -121,7 +121,7 @@ impl Gossip {
         let live = nodes.filter(|it| !it.is_edge() && !it.fenced && self.node.is_up(it.id));
         let before = holders.take().unwrap_or_default();
         let now = live.map(|node| {
-            Holder::find(&before, node.id, node.incarnation).unwrap_or_else(|| Holder {
+            HoldingHub::find(&before, node.id, node.incarnation).unwrap_or_else(|| HoldingHub {
                 node: node.id,
                 incarnation: node.incarnation,
                 generation: if is_new { 0 } else { self.sync.join(node.id) },
@@ -138,7 +138,7 @@ impl Gossip {
     }
 }
 
-impl SyncState {
+impl InSyncState {
     /// Assigns the next generation number to a hub that has joined a topic, requests a check, and returns the number.
     fn join(&self, node: NodeId) -> u64 {
         let mut generations = self.generations.lock();

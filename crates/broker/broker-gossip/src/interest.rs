@@ -43,7 +43,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub struct SubscriptionTable {
     is_restored: AtomicBool,
     /// The latest announcement of each node, by origin log.
-    announced: Mutex<SortedMap<PartitionIndex, Announcement>>,
+    announced: Mutex<SortedMap<PartitionIndex, SubscriptionAnnouncement>>,
     version: AtomicU64,
     /// True while this node's announcement contains the handoff marker.
     handed_off: AtomicBool,
@@ -56,7 +56,7 @@ pub struct SubscriptionTable {
 
 /// The last record in a node's origin log of `__subscriptions`.
 #[derive(Debug, Clone, Default)]
-struct Announcement {
+struct SubscriptionAnnouncement {
     /// The end offset of the log when the record was read.
     end: Offset,
     subscriptions: Subscriptions,
@@ -80,7 +80,7 @@ impl SubscriptionTable {
     }
 
     fn note(&self, log: PartitionIndex, end: Offset, subscriptions: Subscriptions) {
-        let announcement = Announcement { end, subscriptions };
+        let announcement = SubscriptionAnnouncement { end, subscriptions };
         self.announced.lock().insert(log, announcement);
         self.version.fetch_add(1, Ordering::SeqCst);
     }
@@ -359,7 +359,7 @@ fn record_of(subscriptions: &Subscriptions) -> Record {
 }
 
 fn has_subscribed(
-    announced: &SortedMap<PartitionIndex, Announcement>,
+    announced: &SortedMap<PartitionIndex, SubscriptionAnnouncement>,
     node: &catalog::Node,
     topic: TopicId,
 ) -> bool {

@@ -78,12 +78,12 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 pub use self::acks::RequiredDisks;
-use self::edges::Edges;
+use self::edges::EdgeGossip;
 use self::fragments::Reassembly;
+use self::in_sync::InSyncState;
 pub use self::in_sync::SyncObstacle;
-use self::in_sync::SyncState;
 use self::interest::SubscriptionTable;
-use self::pushing::LargeBatch;
+use self::pushing::FragmentedBatch;
 use self::signing::SigningKeyStore;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
@@ -106,7 +106,7 @@ pub struct Gossip {
     /// The state machine that spreads records among the hubs. Unused on an edge node.
     machine: Mutex<Disseminator>,
     is_edge: bool,
-    edges: Edges,
+    edges: EdgeGossip,
     grown: Arc<AppendedLogs>,
     /// Serializes the pulls from each node that is on a slow link, so that only one transfer at a time is queued on
     /// that link.
@@ -116,7 +116,7 @@ pub struct Gossip {
     /// The logs that are being pushed to this node over a slow link, each with the time by which its next push is due.
     slow_pushes: Mutex<SortedMap<PartitionId, Instant>>,
     /// For each node, the batches that are too large for one transfer, in the order in which their fragments are sent.
-    large_batches: Mutex<SortedMap<NodeId, Vec<LargeBatch>>>,
+    large_batches: Mutex<SortedMap<NodeId, Vec<FragmentedBatch>>>,
     reassembly: Mutex<Reassembly>,
     membership_inputs: Mutex<Option<MembershipInputs>>,
     /// Advanced when topics, subscriptions or live nodes have changed.
@@ -129,7 +129,7 @@ pub struct Gossip {
     /// disk.
     may_lack_own_logs: AtomicBool,
     own_logs_wanted: Notify,
-    sync: SyncState,
+    sync: InSyncState,
     pub interests: SubscriptionTable,
     signing: SigningKeyStore,
     /// Notified when `__progress` has grown.
@@ -161,7 +161,7 @@ impl Gossip {
         Arc::new(Self {
             machine: Mutex::new(Disseminator::new(node.id().into(), TIMINGS)),
             is_edge: node.cluster.is_edge(),
-            edges: Edges::default(),
+            edges: EdgeGossip::default(),
             grown: Arc::clone(&topics.shared.grown),
             pull_turns: Mutex::default(),
             last_pushes: Mutex::default(),
@@ -174,7 +174,7 @@ impl Gossip {
             holds_scheduled: AtomicBool::new(false),
             may_lack_own_logs: AtomicBool::new(true),
             own_logs_wanted: Notify::new(),
-            sync: SyncState::default(),
+            sync: InSyncState::default(),
             interests: SubscriptionTable::default(),
             signing: SigningKeyStore::new(data),
             progress_changed: Arc::default(),

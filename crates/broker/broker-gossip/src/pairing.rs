@@ -17,7 +17,7 @@ use super::Gossip;
 /// The locks held while batches with message ids are stored, so that a concurrent append to another origin log cannot
 /// miss those ids.
 #[derive(Debug, Default)]
-pub(super) struct IdLocks<'a> {
+pub(super) struct MessageIdLocks<'a> {
     /// Held until the log has accepted the batches, and so has recorded their ids.
     pub(super) until_taken: Option<MutexGuard<'a, ()>>,
     /// Held until the batches are on disk, where a search finds them.
@@ -60,12 +60,12 @@ impl Gossip {
         topic: &'a GossipTopic,
         log: &Replica,
         batches: &[Batch],
-    ) -> IdLocks<'a> {
+    ) -> MessageIdLocks<'a> {
         let end = log.synced_end();
         let new = batches.iter().filter(|it| it.header().last_offset >= end);
         let copies = Vec::from_iter(new.filter_map(|it| MessageCopy::of(log.id.index, it)));
         if copies.is_empty() {
-            return IdLocks::default();
+            return MessageIdLocks::default();
         }
 
         // A search of the disk is slow, so it uses a separate lock that publishers do not wait for.
@@ -80,7 +80,7 @@ impl Gossip {
         let until_taken = Some(topic.gossip.id_lookup.lock().await);
         self.pair_with_remembered(topic, log.id.index, &copies)
             .await;
-        IdLocks {
+        MessageIdLocks {
             until_taken,
             _until_written: until_written,
         }

@@ -17,14 +17,14 @@ use crate::rpc::{PushedBatches, Request, Response};
 
 /// A batch that goes to a node in fragments.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct LargeBatch {
+pub(crate) struct FragmentedBatch {
     log: PartitionId,
     from: Offset,
     /// The byte position in the batch at which the next fragment starts.
     position: u32,
 }
 
-impl LargeBatch {
+impl FragmentedBatch {
     fn is_next_of(&self, part: &PushedRange) -> bool {
         (self.log, self.from) == (part.log, part.from)
     }
@@ -56,7 +56,7 @@ impl Gossip {
                 PushPart::Batches(batches) => whole.push((place, batches)),
                 PushPart::Oversized(batches) => {
                     if !large.iter().any(|it| it.is_next_of(part)) {
-                        large.push(LargeBatch {
+                        large.push(FragmentedBatch {
                             log: part.log,
                             from: part.from,
                             position: 0,
@@ -142,7 +142,7 @@ impl Gossip {
         &self,
         node: NodeId,
         mut part: PushedBatches,
-        large: &mut LargeBatch,
+        large: &mut FragmentedBatch,
         speed: LinkSpeed,
     ) -> Result<PushReply, String> {
         let batch = part.batches.pop().ok_or("there is no batch")?;

@@ -18,7 +18,7 @@ use wire::{Batch, BatchHeader};
 
 use super::Gossip;
 use crate::fragments::{BatchFragment, ReassemblyOutcome};
-use crate::pairing::IdLocks;
+use crate::pairing::MessageIdLocks;
 use crate::rpc::{PushedBatches, Response};
 
 impl Gossip {
@@ -159,7 +159,7 @@ impl Gossip {
         let topic = self.topics.gossip_by_id(log.id.topic);
         let mut id_locks = match &topic {
             Some(topic) => self.pair_ids(topic, log, &batches).await,
-            None => IdLocks::default(),
+            None => MessageIdLocks::default(),
         };
 
         let now = self.node.time();

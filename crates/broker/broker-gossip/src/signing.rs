@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use broker_partitions::blocking::unblock;
 use broker_partitions::replica::Replica;
-use broker_partitions::replica::signer::{FILE, Signer, is_genuine};
+use broker_partitions::replica::signer::{BatchSigner, FILE, is_genuine};
 use catalog::{Command, PublicKey};
 use model::Slot;
 use parking_lot::Mutex;
@@ -23,7 +23,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Debug)]
 pub(crate) struct SigningKeyStore {
     dir: PathBuf,
-    signer: OnceLock<Arc<Signer>>,
+    signer: OnceLock<Arc<BatchSigner>>,
     /// Held while the key file is read or created, so that concurrent callers cannot create two keys.
     file: Arc<Mutex<()>>,
 }
@@ -54,7 +54,7 @@ impl Gossip {
         }
     }
 
-    pub(crate) async fn signer(&self) -> Result<Arc<Signer>, String> {
+    pub(crate) async fn signer(&self) -> Result<Arc<BatchSigner>, String> {
         if let Some(signer) = self.signing.signer.get() {
             return Ok(Arc::clone(signer));
         }
@@ -63,7 +63,7 @@ impl Gossip {
         let file = Arc::clone(&self.signing.file);
         let opened = unblock(move || {
             let _one_at_a_time = file.lock();
-            Signer::open(&dir, seed)
+            BatchSigner::open(&dir, seed)
         });
         let opened = opened.await.map_err(|_| "the node is stopping")?;
         let opened = opened.map_err(|error| format!("{FILE}: {error}"))?;

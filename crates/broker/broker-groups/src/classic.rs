@@ -12,7 +12,7 @@ mod staged;
 
 use std::time::Duration;
 
-use broker_api::ClassicError;
+use broker_api::ClassicGroupError;
 use broker_api::error::{GroupError, Outage};
 use groups::consumer_protocol::{
     TopicPartitions, decode_assignment, encode_assignment, encode_subscription,
@@ -39,7 +39,7 @@ const HANDOVER_CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// The assignor name that a group's description reports if the group has no classic member.
 const SERVER_ASSIGNOR: &str = "sticky";
 
-type ClassicResult = Result<ClassicResponse, ClassicError>;
+type ClassicResult = Result<ClassicResponse, ClassicGroupError>;
 
 impl Groups {
     /// Sends a request to the group's coordinator, which may be this node.
@@ -124,8 +124,8 @@ impl Groups {
 
         match served {
             Ok(response) => Ok(response),
-            Err(ClassicError::Refused(error)) => Ok(ClassicResponse::Refused(error)),
-            Err(ClassicError::Failed(error)) => Err(error),
+            Err(ClassicGroupError::Refused(error)) => Ok(ClassicResponse::Refused(error)),
+            Err(ClassicGroupError::Failed(error)) => Err(error),
         }
     }
 
@@ -237,7 +237,7 @@ impl Coordinator {
         group: GroupName,
         fence: MemberFence,
         partitions: &[PartitionId],
-    ) -> Result<(), ClassicError> {
+    ) -> Result<(), ClassicGroupError> {
         let until = Instant::now() + HANDOVER_WAIT_MAX;
         let reader = fence.member.as_str().parse().map_err(Error::InvalidName)?;
         while !self.hand_over(&group, partitions, &reader) {
@@ -252,19 +252,19 @@ impl Coordinator {
         Ok(())
     }
 
-    pub(super) fn description(&self, group: &GroupName) -> Result<Description, ClassicError> {
+    pub(super) fn description(&self, group: &GroupName) -> Result<Description, ClassicGroupError> {
         match self.ask_now(Request::Describe(group.clone()))? {
             GroupReply::Description(description) => Ok(description),
             _ => Err(unexpected_answer()),
         }
     }
 
-    pub(super) fn ask_now(&self, request: Request) -> Result<GroupReply, ClassicError> {
+    pub(super) fn ask_now(&self, request: Request) -> Result<GroupReply, ClassicGroupError> {
         Ok(self.call_now(request).ok_or_else(stopping)??)
     }
 }
 
-pub const fn unexpected_answer() -> ClassicError {
+pub const fn unexpected_answer() -> ClassicGroupError {
     let why = Outage::UnexpectedGroupResponse;
-    ClassicError::Failed(GroupError::CoordinatorUnavailable(why))
+    ClassicGroupError::Failed(GroupError::CoordinatorUnavailable(why))
 }

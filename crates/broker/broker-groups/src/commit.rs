@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use broker_api::error::{FetchError, GroupError};
-use broker_api::{ClassicError, CursorCommit, is_unresolved};
+use broker_api::{ClassicGroupError, CursorCommit, is_unresolved};
 use broker_partitions::topic::Topic;
 use broker_read::check_cursor;
 use groups::{
-    Commit as GroupsCommit, CommitRequest, Error, FetchCommits, GroupName, GroupReply, MemberFence,
-    Request,
+    Commit as GroupsCommit, CommitRequest, Error, FetchCommitsRequest, GroupName, GroupReply,
+    MemberFence, Request,
 };
 use model::{Offset, PartitionId};
 use sorted::SortedMap;
@@ -66,9 +66,9 @@ impl Coordinator {
         &self,
         group: &GroupName,
         partitions: Option<Vec<PartitionId>>,
-    ) -> Result<Vec<(PartitionId, GroupsCommit)>, ClassicError> {
+    ) -> Result<Vec<(PartitionId, GroupsCommit)>, ClassicGroupError> {
         let group = group.clone();
-        let request = Request::FetchCommits(FetchCommits { group, partitions });
+        let request = Request::FetchCommits(FetchCommitsRequest { group, partitions });
         let GroupReply::Commits(stored) = self.ask_now(request)? else {
             return Err(unexpected_answer());
         };

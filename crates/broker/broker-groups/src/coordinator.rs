@@ -23,8 +23,8 @@ use sorted::SortedMap;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 
 use super::Progress;
-use super::duplicate_names::DuplicateNames;
-use super::handover::DeliveryStates;
+use super::duplicate_names::DuplicateNameDetector;
+use super::handover::HandoverStates;
 use super::holders::with_holders;
 use super::log::{Log, PendingBatch, encode};
 use super::queues::QueueTable;
@@ -42,20 +42,20 @@ pub struct Coordinator {
     pub(super) queues: QueueTable,
     pub(super) slots: ConsumerSlots,
     /// The records that consumers have received and not committed.
-    pub(super) deliveries: DeliveryStates,
-    pub(super) duplicate_names: DuplicateNames,
+    pub(super) deliveries: HandoverStates,
+    pub(super) duplicate_names: DuplicateNameDetector,
     pub(super) node: Arc<Node>,
     pub(super) log: Arc<Log>,
     /// Offsets in gossip topics, shared with the coordinators on other nodes.
     pub(super) progress: Arc<Progress>,
     /// Limits the number of committed positions that are not yet on disk.
     permits: Arc<Semaphore>,
-    pub(super) task: TaskInputs,
+    pub(super) task: CoordinatorSignals,
 }
 
 /// The events that wake [`Coordinator::drive`].
 #[derive(Debug)]
-pub(super) struct TaskInputs {
+pub(super) struct CoordinatorSignals {
     pub(super) deadline_moved: Notify,
     /// Writes submitted to the log. The driver task takes the receiver.
     pub(super) written: Mutex<Option<mpsc::UnboundedReceiver<SubmittedWrite>>>,
@@ -120,13 +120,13 @@ impl Coordinator {
             }),
             queues,
             slots: ConsumerSlots::default(),
-            deliveries: DeliveryStates::default(),
-            duplicate_names: DuplicateNames::default(),
+            deliveries: HandoverStates::default(),
+            duplicate_names: DuplicateNameDetector::default(),
             node,
             log,
             progress,
             permits: Arc::new(Semaphore::new(COMMIT_POSITIONS_IN_FLIGHT_MAX)),
-            task: TaskInputs {
+            task: CoordinatorSignals {
                 deadline_moved: Notify::new(),
                 written: Mutex::new(Some(written)),
                 stopped: watch::Sender::new(false),

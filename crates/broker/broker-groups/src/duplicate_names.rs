@@ -32,7 +32,7 @@ const FLAG_DURATION: Duration = Duration::from_secs(60);
 type PollKey = (GroupName, InstanceId, TopicName);
 
 #[derive(Debug, Default)]
-pub(super) struct DuplicateNames(Mutex<SortedMap<PollKey, PollStats>>);
+pub(super) struct DuplicateNameDetector(Mutex<SortedMap<PollKey, PollStats>>);
 
 #[derive(Debug, Default)]
 struct PollStats {
@@ -64,11 +64,11 @@ fn is_recent(flagged_at: Option<Instant>, now: Instant) -> bool {
 
 #[derive(Debug)]
 pub(super) struct PollGuard<'a> {
-    duplicate_names: &'a DuplicateNames,
+    duplicate_names: &'a DuplicateNameDetector,
     reader: PollKey,
 }
 
-impl DuplicateNames {
+impl DuplicateNameDetector {
     async fn watch_poll<T>(
         &self,
         reader: PollKey,
@@ -222,7 +222,7 @@ mod tests {
     use super::*;
 
     /// Runs a poll that takes `time` milliseconds, and that its client abandons after `limit`.
-    async fn poll(shared: &DuplicateNames, topic: &str, time: u64, limit: u64) {
+    async fn poll(shared: &DuplicateNameDetector, topic: &str, time: u64, limit: u64) {
         let group = "g".parse().unwrap();
         let consumer = "one".parse().unwrap();
         let reader = (group, consumer, topic.parse().unwrap());
@@ -235,7 +235,13 @@ mod tests {
         let _ = timeout(Duration::from_millis(limit), polled).await;
     }
 
-    async fn program(shared: &DuplicateNames, topic: &str, time: u64, limit: u64, pause: u64) {
+    async fn program(
+        shared: &DuplicateNameDetector,
+        topic: &str,
+        time: u64,
+        limit: u64,
+        pause: u64,
+    ) {
         for _ in 0..40 {
             poll(shared, topic, time, limit).await;
             sleep(Duration::from_millis(pause)).await;
@@ -254,7 +260,7 @@ mod tests {
             ("none", 50, 9999, 10, false),
         ];
         for (second, time, limit, pause, expected) in cases {
-            let shared = DuplicateNames::default();
+            let shared = DuplicateNameDetector::default();
             let first = program(&shared, "t", time, limit, pause);
             if second == "none" {
                 first.await;

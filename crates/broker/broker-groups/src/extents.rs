@@ -8,7 +8,7 @@ use broker_topics::log_extent::LogExtent;
 use futures_util::{StreamExt as _, stream};
 use model::{NodeId, TopicId};
 use sorted::{Order as _, SortedMap, SortedSet};
-use tasks::{Concurrently as _, join_all};
+use tasks::{ConcurrentStreamExt as _, join_all};
 
 use super::Groups;
 use crate::message::survey::{SurveyRequest, SurveyResponse};

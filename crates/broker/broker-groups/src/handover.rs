@@ -22,7 +22,7 @@ use super::coordinator::Coordinator;
 use super::slot::ConsumerSlot;
 
 #[derive(Debug, Default)]
-pub(super) struct DeliveryStates(Mutex<SortedMap<GroupName, Arc<HandoverState>>>);
+pub(super) struct HandoverStates(Mutex<SortedMap<GroupName, Arc<HandoverState>>>);
 
 /// The in-memory state of one group that outlives its members' sessions.
 #[derive(Debug, Default)]
@@ -55,7 +55,7 @@ struct GroupView<'a> {
     members: OnceCell<HashSet<InstanceId>>,
 }
 
-impl DeliveryStates {
+impl HandoverStates {
     /// Returns a group's delivery state, or a temporary empty one if the group has none.
     pub(super) fn of(&self, group: &GroupName) -> Arc<HandoverState> {
         self.0.lock().get(group).cloned().unwrap_or_default()
@@ -142,7 +142,13 @@ impl Coordinator {
     ) -> DeliveryAllowance {
         // Create the group's delivery state if necessary. Holding a clone keeps `prune` from removing it before it has
         // its first consumer.
-        let _ledger = Arc::clone(self.deliveries.0.lock().entry(slot.group.clone()).or_default());
+        let _ledger = Arc::clone(
+            self.deliveries
+                .0
+                .lock()
+                .entry(slot.group.clone())
+                .or_default(),
+        );
         let view = GroupView {
             coordinator: self,
             group: &slot.group,

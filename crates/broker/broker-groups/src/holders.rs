@@ -24,7 +24,7 @@ const NO_USER: &str = "*";
 /// The interned user names of all members and leases on this node. A name's reference count tells whether any member or
 /// lease still uses it.
 #[derive(Debug, Default)]
-pub(crate) struct HolderNames(Mutex<SortedSet<Arc<str>>>);
+pub(crate) struct InternedUserNames(Mutex<SortedSet<Arc<str>>>);
 
 impl Groups {
     /// Returns the users that own a member or a lease at this node's coordinators. Uses reference counts instead of a
@@ -56,7 +56,7 @@ impl Groups {
     }
 }
 
-impl HolderNames {
+impl InternedUserNames {
     /// Returns the user on whose behalf the current request runs.
     pub(crate) fn current(&self) -> Option<Arc<str>> {
         current_tenant().name().map(|it| self.shared(it))
@@ -131,7 +131,7 @@ mod tests {
                 &catalog,
             );
             assert_eq!(record.headers[0].value.as_deref(), Some(text.as_bytes()));
-            let names = HolderNames::default();
+            let names = InternedUserNames::default();
             assert_eq!(Vec::from_iter(names.of_record(&record, &catalog)), users);
         }
         let record = with_holders(Record::default(), [None, None].into_iter(), &catalog);

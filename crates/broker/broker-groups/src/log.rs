@@ -17,7 +17,7 @@ use sorted::SortedMap;
 use tokio::sync::Notify;
 
 use super::clock::CoordinatorClock;
-use super::holders::HolderNames;
+use super::holders::InternedUserNames;
 use super::queues::{QueueLoaders, is_queue_record};
 
 /// The groups and the queues of a log that is being replayed.
@@ -44,7 +44,7 @@ impl StateLoaders {
         &mut self,
         record: &Record,
         node: &Node,
-        names: &HolderNames,
+        names: &InternedUserNames,
     ) -> Result<(), String> {
         let catalog = node.catalog();
         let tenant = node.tenants.of_record(record);

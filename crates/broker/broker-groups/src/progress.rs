@@ -39,7 +39,7 @@ use self::ranges::FinishedRange;
 pub use self::record::reread_progress;
 use super::Groups;
 use super::commit::Positions;
-use super::queues::SharedQueue;
+use super::queues::EncodedQueueDefinition;
 
 const PROGRESS_TOPIC: &str = "__progress";
 const SETTINGS: TopicSettings = TopicSettings {
@@ -68,7 +68,7 @@ type GroupOffsets = SortedMap<PartitionId, GroupOffset>;
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
     groups: Mutex<SortedMap<GroupName, GroupOffsets>>,
-    queues: Mutex<SortedMap<GroupName, SharedQueue>>,
+    queues: Mutex<SortedMap<GroupName, EncodedQueueDefinition>>,
     ranges: Mutex<SortedMap<GroupName, Vec<FinishedRange>>>,
     /// Groups with local changes that are not written to `__progress` yet.
     unwritten: Mutex<SortedSet<GroupName>>,

@@ -61,7 +61,7 @@ use tokio::task::JoinSet;
 
 pub use self::client::QueueClient;
 pub(super) use self::diagnose::findings;
-pub(super) use self::gossip::{SharedQueue, is_fallback_lease};
+pub(super) use self::gossip::{EncodedQueueDefinition, is_fallback_lease};
 pub(super) use self::host::QueueHost;
 pub use self::key_filter::shared_queue_name;
 pub(super) use self::records::LOOKUP_BYTES_MAX;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use broker_api::environment::ProposeError;
 use broker_api::error::{FetchError, GroupError, Outage};
-use broker_coordinator::{CoordinatorLocation, Failover};
+use broker_coordinator::{CoordinatorLocation, FailoverDeadline};
 use broker_partitions::node::budget::ResponseMemory;
 use broker_remote::{PartitionEpoch, RpcError, no_leader, unexpected_response};
 use futures_util::future::BoxFuture;
@@ -67,7 +67,8 @@ impl Groups {
                     _ => return answer,
                 }
 
-                let failover = failover.get_or_insert_with(|| Failover::lasting(FAILOVER_TIMEOUT));
+                let failover =
+                    failover.get_or_insert_with(|| FailoverDeadline::lasting(FAILOVER_TIMEOUT));
                 if !failover.wait_after(started, &self.node).await {
                     return answer;
                 }

@@ -50,14 +50,14 @@ struct GroupSlots {
 
 /// The signal and the lock that the consumers of one group share.
 #[derive(Default)]
-struct GroupSync {
+struct GroupSignals {
     changed: Arc<Notify>,
     beginning: Arc<tokio::sync::Mutex<()>>,
 }
 
 impl GroupSlots {
-    fn shared(&self) -> GroupSync {
-        GroupSync {
+    fn shared(&self) -> GroupSignals {
+        GroupSignals {
             changed: Arc::clone(&self.changed),
             beginning: Arc::clone(&self.beginning),
         }
@@ -274,7 +274,7 @@ impl ConsumerSlots {
 }
 
 impl ConsumerSlot {
-    fn new(group: &GroupName, consumer: &InstanceId, shared: GroupSync, now: Instant) -> Self {
+    fn new(group: &GroupName, consumer: &InstanceId, shared: GroupSignals, now: Instant) -> Self {
         Self {
             group: group.clone(),
             consumer: consumer.clone(),

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use broker_api::error::{FetchError, GroupError, Outage, QueueError};
 use broker_api::{
-    ClassicError, ConsumedInput, DuplicatePolicy, ReadMode, ReadPositions, ReadRequest, ReadStart,
+    ClassicGroupError, ConsumedInput, DuplicatePolicy, ReadMode, ReadPositions, ReadRequest,
+    ReadStart,
 };
 use broker_partitions::topic::Topic;
-use groups::{CommitRequest, EndTransaction, Error, GroupName, GroupReply, Request};
+use groups::{CommitRequest, EndTransactionRequest, Error, GroupName, GroupReply, Request};
 use model::{Delivered, Offset, PartitionId};
 use queue::LeaseError;
 use sorted::SortedSet;
@@ -221,8 +222,8 @@ impl Groups {
             Outcome::Abort => Ok(Vec::new()),
         };
         let implied = implied.map_err(|error| match error {
-            ClassicError::Failed(error) => error,
-            ClassicError::Refused(error) => not_stored(error),
+            ClassicGroupError::Failed(error) => error,
+            ClassicGroupError::Refused(error) => not_stored(error),
         })?;
 
         let set = implied
@@ -230,7 +231,7 @@ impl Groups {
             .filter_map(|(id, it)| Some((*id, it.as_ref()?.offset)));
         let set = Vec::from_iter(staged.iter().map(|(id, it)| (*id, it.offset)).chain(set));
 
-        let end = EndTransaction {
+        let end = EndTransactionRequest {
             group: group.clone(),
             transaction,
             outcome,

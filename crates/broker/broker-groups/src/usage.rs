@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use quota::{Budget, BudgetUsage, Quota, Tenant};
 
 use crate::Groups;
-use crate::holders::HolderNames;
+use crate::holders::InternedUserNames;
 
 #[derive(Debug, Default)]
 pub(crate) struct NodeUsage {
@@ -21,7 +21,7 @@ pub(crate) struct NodeUsage {
     /// Held from the check of a count limit until the group or queue is created. Lock order: take a state machine's
     /// lock first, then this one.
     pub(crate) creation: Mutex<()>,
-    pub(crate) holders: HolderNames,
+    pub(crate) holders: InternedUserNames,
 }
 
 /// One coordinator's part of the totals. Released when dropped.

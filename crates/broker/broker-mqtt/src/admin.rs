@@ -30,7 +30,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use wire::Cursor;
 
 pub use self::bulk::MqttBulkDeletion;
-pub use self::follow::{MqttEvent, MqttFollower};
+pub use self::follow::{MqttEvent, MqttFilterStream};
 pub use self::lists::{MqttRetainedList, MqttRetainedScope, MqttSessionList};
 pub use self::names::{MqttPublish, MqttRecord, MqttRetainedDeletion};
 use crate::route::partition_of;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
-use broker_coordinator::Failover;
+use broker_coordinator::FailoverDeadline;
 use futures_util::future::BoxFuture;
 use model::Mode;
 use mqtt::coordinator::{ConnectRequest, Disconnection, Reply, Request};
@@ -155,7 +155,7 @@ impl Mqtt {
         let began = Instant::now();
         let mut backoff = Backoff::new(WILL_PAUSE, RETRY_INTERVAL);
         let home = registration.handle.home;
-        let failover = Failover::lasting(FAILOVER_TIMEOUT);
+        let failover = FailoverDeadline::lasting(FAILOVER_TIMEOUT);
         let mut asked_epoch = self.epoch_of(home);
 
         loop {

@@ -20,16 +20,18 @@ use futures_util::future::{BoxFuture, join};
 use model::{Instant, Slot, Timestamp, TopicName};
 use mqtt::coordinator::{Disconnection, Reply, Request};
 use mqtt::presence::{Reason, RefusedPacket};
-use mqtt::session::{InboundPacket, Input, Options, OutboundPacket, Output, Session, SessionHome};
+use mqtt::session::{
+    InboundPacket, Input, Options, OutboundPacket, Output, Session, SessionLocation,
+};
 use mqtt::{Refusal, SessionHeader, StartCursors, StoredSession, WillGuard};
 use tokio::time::{Sleep, sleep};
 
 use self::budget::ConnectionBudget;
 use self::jobs::SessionJobs;
-use self::membership::Memberships;
+use self::membership::QueueMemberships;
 pub(crate) use self::resumption::ResumePositions;
 use self::sources::MessageSources;
-use self::system::SystemReader;
+use self::system::SysTopicReader;
 use crate::registry::{ConnectionHandle, EVICTION_TIMEOUT, Eviction, Registration};
 use crate::retaining::WillState;
 use crate::rights::Rights;
@@ -45,8 +47,8 @@ pub struct MqttConnection {
     session: Session,
     jobs: SessionJobs,
     sources: MessageSources,
-    system: SystemReader,
-    memberships: Memberships,
+    system: SysTopicReader,
+    memberships: QueueMemberships,
     budget: ConnectionBudget,
     caller: MqttCaller,
     publisher: Publisher,
@@ -95,9 +97,9 @@ impl MqttConnection {
         let handle = &registration.handle;
         let slot = service.node.own_slot().map_or(u32::MAX, |it| it.0);
         let home = if handle.is_local() {
-            SessionHome::Node(Slot(slot))
+            SessionLocation::Node(Slot(slot))
         } else {
-            SessionHome::Cluster
+            SessionLocation::Cluster
         };
         let tenant = service.access.tenant_of(&caller.principal);
 
@@ -116,8 +118,8 @@ impl MqttConnection {
             session: Session::new(service.node.now(), stored, home, options),
             jobs: SessionJobs::default(),
             sources: MessageSources::new(service, ends),
-            system: SystemReader::default(),
-            memberships: Memberships::default(),
+            system: SysTopicReader::default(),
+            memberships: QueueMemberships::default(),
             budget: ConnectionBudget::new(service, tenant.clone()),
             publisher: Publisher {
                 client: Bytes::from_owner(Arc::<[u8]>::from(handle.client.clone())),
@@ -350,7 +352,7 @@ impl MqttConnection {
             Output::Settle(lease) => self.memberships.settle(lease),
             job => {
                 // Check the rights here, because a revoked right must apply to the very next packet. Idle connections
-                // learn of the change from `Registry::mark_outdated`, which comes slightly later.
+                // learn of the change from `ConnectionRegistry::mark_outdated`, which comes slightly later.
                 if matches!(job, Output::Store(_) | Output::Locate(_)) {
                     self.check_rights()?;
                 }

@@ -21,7 +21,7 @@ use mqtt::coordinator::{
     COORDINATORS, CallId, Input, LogKind, Output, ROUND_INTERVAL, Reply, Request, SessionTable,
     StateRecord, WriteId,
 };
-use mqtt::presence::{Cause, ConnectionInfo, Reason};
+use mqtt::presence::{ConnectionInfo, Reason, WriteCause};
 use mqtt::{ClientId, ConnectionId, NodeRun, SessionHeader, SessionUpdate, Tombstone};
 use parking_lot::Mutex;
 use quota::TenantRegistry as _;
@@ -31,7 +31,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::Mqtt;
 use crate::registry::ConnectionHandle;
-use crate::topics::CatalogOrder;
+use crate::topics::CatalogLinkOrder;
 use crate::tracker::PresenceTracker;
 
 /// The longest sleep until a deadline. It is limited because the wall clock may be changed in the meantime.
@@ -139,7 +139,7 @@ impl Coordinator {
             LOCAL_PARTITION => SessionTable::new(LogKind::Local, tombstone_bytes),
             _ => SessionTable::new(LogKind::Cluster, tombstone_bytes / COORDINATORS as usize),
         };
-        let table = table.with_links(Arc::new(CatalogOrder(Arc::clone(&node))));
+        let table = table.with_links(Arc::new(CatalogLinkOrder(Arc::clone(&node))));
 
         let replayed = log.replay(
             (
@@ -206,7 +206,7 @@ impl Coordinator {
             machine.answers.insert(call, answer);
             let memory = budget_of(&self.node.budget.sessions, machine.memory.room());
             machine.coordinator.set_memory(memory);
-            let cause = Cause::request(&request, info);
+            let cause = WriteCause::request(&request, info);
             self.step(machine, Input::Request(call, request), &cause);
         }
         receiver
@@ -244,7 +244,11 @@ impl Coordinator {
         let is_new = is_waiting && !machine.tracker.presence.is_will_copied(client);
         if is_new {
             machine.tracker.presence.set_will_copied(client);
-            self.step(machine, Input::Restate(client.clone()), &Cause::default());
+            self.step(
+                machine,
+                Input::Restate(client.clone()),
+                &WriteCause::default(),
+            );
         }
         is_new
     }
@@ -269,7 +273,7 @@ impl Coordinator {
         };
 
         let input = Input::End(client.clone(), Tombstone::of_deletion(header, own));
-        let cause = Cause::closing(connection, ConnectionInfo::default(), Reason::Deleted);
+        let cause = WriteCause::closing(connection, ConnectionInfo::default(), Reason::Deleted);
         self.step(machine, input, &cause);
         true
     }
@@ -281,7 +285,7 @@ impl Coordinator {
             connection: handle.id,
             update,
         };
-        let cause = Cause::closing(handle.id, handle.info(), Reason::Unavailable);
+        let cause = WriteCause::closing(handle.id, handle.info(), Reason::Unavailable);
         self.step(&mut self.machine.lock(), input, &cause);
     }
 
@@ -290,7 +294,7 @@ impl Coordinator {
     }
 
     pub(crate) fn feed(&self, input: Input) {
-        self.step(&mut self.machine.lock(), input, &Cause::timer());
+        self.step(&mut self.machine.lock(), input, &WriteCause::timer());
     }
 
     async fn run_timers(&self, own: NodeRun) -> Infallible {
@@ -328,7 +332,7 @@ impl Coordinator {
         }
     }
 
-    fn step(&self, machine: &mut CoordinatorState, input: Input, cause: &Cause) {
+    fn step(&self, machine: &mut CoordinatorState, input: Input, cause: &WriteCause) {
         if self.stopped.initialized() {
             return;
         }

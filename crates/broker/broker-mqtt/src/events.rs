@@ -37,7 +37,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Default)]
-pub(crate) struct Events {
+pub(crate) struct ClientEvents {
     pub(crate) dropped: AtomicU64,
     refusals: Mutex<Vec<Record>>,
     has_refusals: Notify,

@@ -85,22 +85,22 @@ use tokio::sync::Semaphore;
 use self::activity::Activity;
 pub use self::activity::MqttActivityStats;
 pub use self::admin::{
-    MqttBulkDeletion, MqttEvent, MqttFollower, MqttPublish, MqttRecord, MqttRetainedDeletion,
+    MqttBulkDeletion, MqttEvent, MqttFilterStream, MqttPublish, MqttRecord, MqttRetainedDeletion,
     MqttRetainedList, MqttRetainedScope, MqttSession, MqttSessionList, MqttStats,
 };
 pub use self::connect::MqttConnect;
 pub use self::connection::MqttConnection;
 use self::coordinator::Coordinator;
-use self::events::Events;
+use self::events::ClientEvents;
 use self::feed::Feeds;
 use self::large_messages::LargeMessages;
 use self::linger::PublishLinger;
 use self::mirror::UploadQueue;
-use self::registry::Registry;
+use self::registry::ConnectionRegistry;
 use self::retained::{RetainedCache, RetainedIndexes};
 pub use self::rights::MqttCaller;
 pub use self::system::MqttTraffic;
-use self::system::SystemValues;
+use self::system::SysTopicValues;
 use self::topics::RouteCache;
 
 /// The id of the local log, which is the same in every data directory. It belongs to no topic.
@@ -133,7 +133,7 @@ pub struct Mqtt {
     /// It is generated on first use, so that a node without MQTT clients consumes no random numbers in a simulation.
     boot: OnceLock<u64>,
     coordinators: Arc<CoordinatorHost<Coordinator>>,
-    connections: Registry,
+    connections: ConnectionRegistry,
     routes: RouteCache,
     feeds: Feeds,
     retained: RetainedIndexes,
@@ -149,10 +149,10 @@ pub struct Mqtt {
     /// A separate limit for small reads, so that a small retained message does not wait behind large ones.
     small_lookups: Semaphore,
     large_messages: LargeMessages,
-    counts: Counts,
+    counts: MessageCounts,
     activity: Arc<Activity>,
-    events: Arc<Events>,
-    system: SystemValues,
+    events: Arc<ClientEvents>,
+    system: SysTopicValues,
     /// Held while a topic is created, so that only one connection creates it when a whole fleet of devices connects at
     /// once.
     creating: tokio::sync::Mutex<()>,
@@ -160,7 +160,7 @@ pub struct Mqtt {
 }
 
 #[derive(Debug, Default)]
-struct Counts {
+struct MessageCounts {
     received: AtomicU64,
     sent: AtomicU64,
     /// The number of records that were read and whose key is not a valid MQTT name, or is outside their topic's claim.
@@ -187,7 +187,7 @@ impl Mqtt {
                 topics.clone(),
                 read.replication.clone(),
             ),
-            connections: Registry::default(),
+            connections: ConnectionRegistry::default(),
             routes: RouteCache::new(&node.catalog()),
             feeds: Feeds::default(),
             retained: RetainedIndexes::default(),
@@ -199,10 +199,10 @@ impl Mqtt {
             lookups: Semaphore::new(CONCURRENT_LOOKUPS_MAX),
             small_lookups: Semaphore::new(CONCURRENT_LOOKUPS_MAX),
             large_messages: LargeMessages::default(),
-            counts: Counts::default(),
+            counts: MessageCounts::default(),
             activity: Arc::default(),
             events: Arc::default(),
-            system: SystemValues::new(node.now()),
+            system: SysTopicValues::new(node.now()),
             creating: tokio::sync::Mutex::default(),
             will_checks: will_checks::WillChecks::new(),
             remote: read.remote.clone(),

@@ -8,7 +8,7 @@ use broker_api::{
     DuplicatePolicy, Isolation, PollResponse, ReadAllowance, ReadMode, ReadPositions, ReadRequest,
     ReadStart, id_of, is_unresolved,
 };
-use broker_coordinator::Failover;
+use broker_coordinator::FailoverDeadline;
 use broker_partitions::topic::Topic;
 use broker_read::SharedResponse;
 use futures_util::future::BoxFuture;
@@ -361,7 +361,7 @@ impl Mqtt {
         read: impl Fn() -> BoxFuture<'a, Result<T, FetchError>> + Send + 'a,
     ) -> BoxFuture<'a, Result<T, Refusal>> {
         Box::pin(async move {
-            let failover = Failover::lasting(FAILOVER_TIMEOUT);
+            let failover = FailoverDeadline::lasting(FAILOVER_TIMEOUT);
             loop {
                 let result = read().await;
                 let is_transient = result.as_ref().is_err_and(|it| it.code().is_transient());

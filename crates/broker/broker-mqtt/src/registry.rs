@@ -24,7 +24,7 @@ use crate::{Mqtt, rpc};
 pub(crate) const EVICTION_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Debug, Default)]
-pub(crate) struct Registry(Mutex<(u64, SortedMap<u64, Arc<ConnectionHandle>>)>);
+pub(crate) struct ConnectionRegistry(Mutex<(u64, SortedMap<u64, Arc<ConnectionHandle>>)>);
 
 #[derive(Debug)]
 pub(crate) struct ConnectionHandle {
@@ -58,7 +58,7 @@ pub(crate) struct ConnectionHandle {
     closed: SetOnce<()>,
 }
 
-/// A guard that keeps a connection in the [`Registry`] until it is dropped.
+/// A guard that keeps a connection in the [`ConnectionRegistry`] until it is dropped.
 #[derive(Debug)]
 pub(crate) struct Registration {
     pub(crate) service: Arc<Mqtt>,
@@ -79,7 +79,7 @@ pub(crate) enum Eviction {
     Deleted,
 }
 
-impl Registry {
+impl ConnectionRegistry {
     pub(crate) fn count(&self) -> usize {
         self.0.lock().1.len()
     }

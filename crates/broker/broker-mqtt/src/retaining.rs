@@ -10,7 +10,7 @@ use broker_partitions::topic::Topic;
 use model::limits::RECORD_HEADERS_MAX;
 use model::{Record, Timestamp, TopicName};
 use mqtt::{
-    ByteString, Position, Refusal, RefusalReason, RetainedCopy, RetainedIndex, WillGuard,
+    ByteString, Position, Refusal, RefusalReason, RetainedIndex, RetainedVersion, WillGuard,
     publisher_of,
 };
 use quota::{Budget, Quota};
@@ -243,7 +243,7 @@ fn link_to_copies(messages: &mut [PendingMessage<'_>], copies: Receipts, topic: 
             && record.headers.len() + 2 <= RECORD_HEADERS_MAX
             && record.size() <= bytes_max
         {
-            let copy = RetainedCopy {
+            let copy = RetainedVersion {
                 partition: receipt.partition,
                 offset: receipt.offset,
                 timestamp: receipt.timestamp,

@@ -7,7 +7,7 @@ use broker_access::Principal;
 use broker_api::LoginOptions;
 use catalog::Catalog;
 use login::Operation::{Create, Read, Write};
-use login::{Denial, Names, Resource, Subject, Target, UserRights, bridge_of};
+use login::{Denial, NameSelector, Resource, Subject, Target, UserRights, bridge_of};
 use model::TopicName;
 use mqtt::coordinator::DueWill;
 use mqtt::presence::{RefusalEvent, RefusedPacket};
@@ -163,7 +163,7 @@ impl Mqtt {
 
 impl Rights {
     pub(crate) fn may_read(&self, topic: &TopicName, name: &str) -> bool {
-        self.may_read_names(topic, Names::One(name))
+        self.may_read_names(topic, NameSelector::One(name))
     }
 
     /// Checks a publish or a will. As an exception, a bridge needs no explicit rule to publish its own connection state
@@ -188,14 +188,14 @@ impl Rights {
     /// Returns true if the client may write at least one name, and no rule denies it this one.
     fn may_report_state(&self, topic: &TopicName, name: &str) -> bool {
         self.0.as_ref().is_none_or(|it| {
-            let target = Target::Messages(topic, Names::One(name));
+            let target = Target::Messages(topic, NameSelector::One(name));
             it.has_names_to(Write) && it.check_denials(Write, target).is_ok()
         })
     }
 
     pub(crate) fn check_write(&self, topic: &TopicName, name: &str) -> Result<(), Refusal> {
         let Some(rights) = &self.0 else { return Ok(()) };
-        match rights.decide(Write, Target::Messages(topic, Names::One(name))) {
+        match rights.decide(Write, Target::Messages(topic, NameSelector::One(name))) {
             Ok(()) => Ok(()),
             Err(why @ Denial::System) => Err(Refusal::new(RefusalReason::NotAuthorized, why)),
             Err(_) => Err(lacking(rights, "write", name)),
@@ -205,7 +205,7 @@ impl Rights {
     /// Returns true if the rules ask for a denied publish to this name to be dropped silently. That applies only where
     /// a refusal would close the connection: QoS 0, MQTT 3, or a will.
     pub(crate) fn drops_denied(&self, name: &str) -> bool {
-        (self.0.as_ref()).is_some_and(|it| it.tolerates(Write, Names::One(name)))
+        (self.0.as_ref()).is_some_and(|it| it.tolerates(Write, NameSelector::One(name)))
     }
 
     /// Returns true unless a rule denies creating this topic. As with any publish that creates a topic, no allow rule
@@ -221,7 +221,7 @@ impl Rights {
     /// Returns true if the client may read all of a filter's messages in this topic. A member of a shared subscription
     /// cannot skip a forbidden message, because the other members would then miss it.
     pub(crate) fn may_share(&self, topic: &TopicName, filter: &Filter) -> bool {
-        self.may_read_names(topic, Names::Each(filter))
+        self.may_read_names(topic, NameSelector::Each(filter))
     }
 
     /// Checks a subscription's filter as the client wrote it. For a subscription that is not shared, the rights are
@@ -238,9 +238,9 @@ impl Rights {
         };
 
         let (filter, names) = match &share {
-            Some(share) => (&share.filter, Names::Each(&share.filter)),
-            None if rights.tolerates(Read, Names::Some(filter)) => return Ok(()),
-            None => (filter, Names::Some(filter)),
+            Some(share) => (&share.filter, NameSelector::Each(&share.filter)),
+            None if rights.tolerates(Read, NameSelector::Some(filter)) => return Ok(()),
+            None => (filter, NameSelector::Some(filter)),
         };
         if !routes
             .topics_of(filter)
@@ -260,7 +260,7 @@ impl Rights {
         }
     }
 
-    fn may_read_names(&self, topic: &TopicName, names: Names<'_>) -> bool {
+    fn may_read_names(&self, topic: &TopicName, names: NameSelector<'_>) -> bool {
         let target = Target::Messages(topic, names);
         (self.0.as_ref()).is_none_or(|it| it.decide(Read, target).is_ok())
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker_api::error::{Outage, TopicError};
-use broker_coordinator::{Failover, LOCAL_PARTITION, NoCoordinatorReason};
+use broker_coordinator::{FailoverDeadline, LOCAL_PARTITION, NoCoordinatorReason};
 use broker_remote::version::VERSION_OF_MQTT;
 use broker_remote::{PartitionEpoch, unexpected_response};
 use futures_util::future::BoxFuture;
@@ -86,7 +86,7 @@ impl Mqtt {
         request: Request,
     ) -> BoxFuture<'_, Result<Reply, Outage>> {
         Box::pin(async move {
-            let failover = Failover::lasting(FAILOVER_TIMEOUT);
+            let failover = FailoverDeadline::lasting(FAILOVER_TIMEOUT);
             loop {
                 let replied = self.call_once(index, request.clone()).await;
                 if replied.is_ok() || !self.wait_to_retry(index, failover).await {
@@ -98,7 +98,11 @@ impl Mqtt {
 
     /// Waits before the retry of a failed request. Returns false at once if waiting cannot help: this node is cut off
     /// from the majority, or it has the only replica of the log and its disk is full.
-    pub(crate) async fn wait_to_retry(&self, index: PartitionIndex, failover: Failover) -> bool {
+    pub(crate) async fn wait_to_retry(
+        &self,
+        index: PartitionIndex,
+        failover: FailoverDeadline,
+    ) -> bool {
         let is_local = index == LOCAL_PARTITION;
         let is_alone = is_local || self.node.catalog().hubs().count() == 1;
         (is_local || self.node.cluster.has_majority())

@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use broker_api::error::{PublishError, TopicError};
 use broker_api::{ID_HEADER, Publish, PublishOutcome, Receipt};
-use broker_coordinator::Failover;
-use broker_publish::sources::PublishSource;
+use broker_coordinator::FailoverDeadline;
+use broker_publish::sources::PublisherIdentity;
 use bytes::Bytes;
 use model::limits::RECORD_HEADERS_MAX;
 use model::{Header, Record, TopicName};
@@ -238,7 +238,7 @@ impl Mqtt {
         messages: Vec<PendingMessage<'_>>,
         outcomes: &mut [Outcome],
     ) -> Result<Receipts, Refusal> {
-        let failover = Failover::lasting(FAILOVER_TIMEOUT);
+        let failover = FailoverDeadline::lasting(FAILOVER_TIMEOUT);
         let mut stored = Receipts::new();
         let mut parts = vec![messages];
         while let Some(mut part) = parts.pop() {
@@ -292,7 +292,7 @@ impl Mqtt {
     fn count_stored(&self, publisher: &Publisher, topic: &TopicName, count: usize) {
         self.counts.received.fetch_add(count as u64, Relaxed);
         if let Some(address) = publisher.address.filter(|_| count > 0) {
-            let source = PublishSource {
+            let source = PublisherIdentity {
                 client: address.ip().to_canonical(),
                 agent: Some("MQTT"),
                 producer: None,

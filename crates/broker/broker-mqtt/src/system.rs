@@ -23,12 +23,12 @@ pub(crate) const INTERVAL: Duration = Duration::from_secs(10);
 const SAMPLE_LIFETIME: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
-pub(crate) struct SystemValues {
+pub(crate) struct SysTopicValues {
     started: Instant,
     connections_max: AtomicUsize,
     pub(crate) received: TrafficCounts,
     pub(crate) sent: TrafficCounts,
-    latest: Mutex<Option<Arc<Sample>>>,
+    latest: Mutex<Option<Arc<SysTopicSample>>>,
     is_read: Notify,
 }
 
@@ -48,7 +48,7 @@ pub(crate) struct TrafficCounts {
 }
 
 #[derive(Debug)]
-pub(crate) struct Sample {
+pub(crate) struct SysTopicSample {
     pub(crate) at: Instant,
     /// The values, at most 32 and always in the same order. Each has the time of the sample in which it last changed.
     pub(crate) values: Vec<(Instant, Arc<SharedMessage>)>,
@@ -68,7 +68,7 @@ pub(crate) fn check_not_reserved(name: &str) -> Result<(), Refusal> {
     Ok(())
 }
 
-impl SystemValues {
+impl SysTopicValues {
     pub(crate) fn new(now: Instant) -> Self {
         Self {
             started: now,
@@ -96,7 +96,7 @@ impl TrafficCounts {
 }
 
 impl Mqtt {
-    pub(crate) fn system_sample(&self) -> Arc<Sample> {
+    pub(crate) fn system_sample(&self) -> Arc<SysTopicSample> {
         let now = self.node.now();
         let mut latest = self.system.latest.lock();
         if let Some(fresh) = (latest.as_ref()).filter(|it| now.since(it.at) < SAMPLE_LIFETIME) {
@@ -111,7 +111,7 @@ impl Mqtt {
                 _ => self.system_message(name, text).map(|it| (now, it)),
             });
         }
-        Arc::clone(latest.insert(Arc::new(Sample { at: now, values })))
+        Arc::clone(latest.insert(Arc::new(SysTopicSample { at: now, values })))
     }
 
     /// Keeps the count of retained messages current while clients read that count. Otherwise an index is updated only

@@ -35,9 +35,9 @@ pub(crate) struct RouteCache(Mutex<(Arc<Catalog>, Arc<Routes>)>);
 
 /// The order of each topic's predecessors and successors, as this node's catalog has it.
 #[derive(Debug)]
-pub(crate) struct CatalogOrder(pub(crate) Arc<Node>);
+pub(crate) struct CatalogLinkOrder(pub(crate) Arc<Node>);
 
-impl LinkOrder for CatalogOrder {
+impl LinkOrder for CatalogLinkOrder {
     fn generation_of(&self, link: TopicId) -> usize {
         let catalog = self.0.catalog();
         if catalog.topic_by_id(link).is_some() {

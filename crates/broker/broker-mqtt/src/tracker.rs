@@ -14,33 +14,34 @@ use broker_partitions::node::Node;
 use model::{Header, PartitionIndex, Record, Timestamp};
 use mqtt::coordinator::{SessionTable, StateRecord, WriteId};
 use mqtt::presence::{
-    Annotation, Cause, ConnectionInfo, Event, EventQueue, LegacyTombstone, Presence, Reason,
+    Annotation, ConnectionInfo, Event, EventQueue, LegacyTombstone, PresenceTable, Reason,
+    WriteCause,
 };
 use mqtt::{ClientId, Tombstone};
 use sorted::SortedMap;
 
 use crate::Mqtt;
 use crate::activity::Activity;
-use crate::events::{Events, are_wanted};
+use crate::events::{ClientEvents, are_wanted};
 
 const ANNOTATION_HEADER: &[u8] = b"hark-connection";
 
 #[derive(Debug)]
 pub(crate) struct PresenceTracker {
-    pub(crate) presence: Presence,
+    pub(crate) presence: PresenceTable,
     pub(crate) queue: EventQueue,
     /// The tombstones of release 0.4.0 in the replayed records.
     pub(crate) legacy_tombstones: SortedMap<ClientId, Tombstone>,
     is_local: bool,
     node: Arc<Node>,
     activity: Arc<Activity>,
-    events: Arc<Events>,
+    events: Arc<ClientEvents>,
 }
 
 impl PresenceTracker {
     pub(crate) fn new(service: &Mqtt, index: PartitionIndex) -> Self {
         Self {
-            presence: Presence::default(),
+            presence: PresenceTable::default(),
             queue: EventQueue::new(service.event_bytes_max()),
             legacy_tombstones: SortedMap::new(),
             is_local: index == LOCAL_PARTITION,
@@ -58,7 +59,7 @@ impl PresenceTracker {
         let header = (stored.headers.iter()).find(|it| it.name == ANNOTATION_HEADER);
         let annotation = header.and_then(|it| Annotation::decode(it.value.as_deref()?).ok());
         let annotation = annotation.unwrap_or_default();
-        let cause = Cause::stored(annotation.info);
+        let cause = WriteCause::stored(annotation.info);
         let change = self.presence.apply(record, &cause, Timestamp::default());
         if annotation.is_will_copied {
             self.presence.set_will_copied(record.client());
@@ -78,7 +79,7 @@ impl PresenceTracker {
     pub(crate) fn observe(
         &mut self,
         record: &StateRecord,
-        cause: &Cause,
+        cause: &WriteCause,
         write: WriteId,
     ) -> Option<Header> {
         if !is_annotated(record) {

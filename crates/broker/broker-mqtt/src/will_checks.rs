@@ -17,12 +17,12 @@ const PENDING_MAX: usize = 1_024;
 /// The pending checks, in the order in which they are due.
 #[derive(Debug)]
 pub(crate) struct WillChecks {
-    sender: mpsc::Sender<PendingCheck>,
-    receiver: Mutex<mpsc::Receiver<PendingCheck>>,
+    sender: mpsc::Sender<PendingWillCheck>,
+    receiver: Mutex<mpsc::Receiver<PendingWillCheck>>,
 }
 
 #[derive(Debug)]
-struct PendingCheck {
+struct PendingWillCheck {
     due: Instant,
     client: ClientId,
     header: SessionHeader,
@@ -44,7 +44,7 @@ impl Mqtt {
 
         let will = header.will.as_ref().map(|it| &it.message);
         if will.is_some_and(|it| it.retain && it.size() <= RESTORABLE_WILL_BYTES_MAX) {
-            let check = PendingCheck {
+            let check = PendingWillCheck {
                 due: Instant::now() + TRANSIT_TIME_MAX,
                 client: client.clone(),
                 header,

@@ -26,9 +26,9 @@ use tokio::sync::Notify;
 
 use self::listeners::Listeners;
 pub use self::messages::with_node_names;
-pub use self::names::{NodeNames, NodeSyntax};
+pub use self::names::{NodeIdSyntax, NodeNames};
 pub use self::profile::NodeProfile;
-use self::sharing::Peer;
+use self::sharing::PeerExchange;
 
 #[derive(Debug)]
 pub struct NodeDirectory {
@@ -37,7 +37,7 @@ pub struct NodeDirectory {
     profiles: Mutex<SortedMap<NodeId, Arc<NodeProfile>>>,
     /// Held from reading a profile until its replacement is stored.
     write_lock: tokio::sync::Mutex<()>,
-    peers: Mutex<HashMap<NodeId, Peer>>,
+    peers: Mutex<HashMap<NodeId, PeerExchange>>,
     changed: Notify,
     /// Advances whenever an attempt to send profiles to another node ends, successfully or not.
     deliveries: RevisionCounter,

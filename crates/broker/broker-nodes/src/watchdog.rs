@@ -24,7 +24,7 @@ use model::{Incarnation, Instant, NodeId};
 use parking_lot::Mutex;
 use seglog::DiskSpace;
 use sorted::SortedSet;
-use tasks::Concurrently as _;
+use tasks::ConcurrentStreamExt as _;
 use tokio::time::timeout;
 
 use self::clocks::ClockSkewMonitor;

@@ -164,9 +164,9 @@ mod tests {
     const LOG: PartitionId = partition(1, 0);
 
     /// A log with one letter for each offset: a record, a marker, damage, or a failing disk. A read returns two batches.
-    struct Letters(&'static str);
+    struct ScriptedLog(&'static str);
 
-    impl Reader for Letters {
+    impl Reader for ScriptedLog {
         fn read(&self, _: PartitionId, from: Offset, _: usize) -> Result<Vec<Batch>, ReadError> {
             let letters = (0..).map(offset).zip(self.0.chars());
             let mut batches = Vec::new();
@@ -205,7 +205,7 @@ mod tests {
             ("rfr", 0..3, Stored, any, "0f", 1),
         ];
         for (log, range, visibility, reads, expected, position) in cases {
-            let store = Letters(log);
+            let store = ScriptedLog(log);
             let offsets = offset(range.start)..offset(range.end);
             let mut reader = LogReader::new(&store, LOG, offsets, visibility).limit_reads(reads);
             let items = reader.by_ref().map(|item| match item {

@@ -52,7 +52,7 @@ use rusqlite::{OptionalExtension, Params, Row, Transaction, params};
 use sorted::{SortedMap, SortedSet};
 use statedb::StateDb;
 
-pub use self::id_windows::RememberedId;
+pub use self::id_windows::MessageIdEntry;
 use self::rows::SavedAges;
 use crate::blocking::unblock;
 use crate::writes::WriteCounter;

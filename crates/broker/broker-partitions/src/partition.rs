@@ -12,7 +12,7 @@ use catalog::PartitionState;
 use model::{Instant, NodeId, Offset, PartitionIndex};
 use parking_lot::RwLock;
 
-use self::senders::ForwardingIds;
+use self::senders::ForwardingProducerIds;
 use self::sequencer::BatchReorderer;
 use crate::replica::Replica;
 
@@ -21,7 +21,7 @@ pub struct Partition {
     pub index: PartitionIndex,
     /// The append lock. It is fair, so appends keep their order while they wait for memory.
     append_lock: tokio::sync::Mutex<()>,
-    pub senders: ForwardingIds,
+    pub senders: ForwardingProducerIds,
     pub sequencer: BatchReorderer,
     agreed: RwLock<Arc<PartitionState>>,
     replica: RwLock<Option<Arc<Replica>>>,
@@ -37,7 +37,7 @@ impl Partition {
         Self {
             index,
             append_lock: tokio::sync::Mutex::default(),
-            senders: ForwardingIds::default(),
+            senders: ForwardingProducerIds::default(),
             sequencer: BatchReorderer::default(),
             agreed: RwLock::new(Arc::clone(agreed)),
             replica: RwLock::new(None),

@@ -10,12 +10,12 @@ use crate::revision::{RevisionCounter, RevisionWatcher};
 
 /// The running background tasks. Dropping this value signals them to stop.
 #[derive(Debug, Default)]
-pub struct Tasks {
+pub struct BackgroundTasks {
     stop: RevisionCounter,
     running: Mutex<Vec<JoinHandle<()>>>,
 }
 
-impl Tasks {
+impl BackgroundTasks {
     /// Spawns a task of a service, which is cancelled at shutdown.
     pub fn spawn<S, F>(&self, service: &Arc<S>, task: fn(Arc<S>) -> F)
     where
@@ -54,7 +54,7 @@ impl Tasks {
     }
 }
 
-impl Drop for Tasks {
+impl Drop for BackgroundTasks {
     fn drop(&mut self) {
         self.stop.advance();
     }

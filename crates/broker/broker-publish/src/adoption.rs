@@ -45,7 +45,7 @@ pub struct TopicAdopter {
 
 /// State kept between rounds, to avoid repeating work and warnings.
 #[derive(Default)]
-struct RoundState {
+struct AdoptionProgress {
     /// This node's replicas of other nodes' origin logs whose records are safe elsewhere, so that they may be dropped.
     settled: SortedSet<PartitionId>,
     warned: SortedSet<TopicId>,
@@ -54,7 +54,7 @@ struct RoundState {
 impl TopicAdopter {
     pub async fn resolve_topics(self: Arc<Self>) {
         let mut changes = self.node.provisional.changes();
-        let mut progress = RoundState::default();
+        let mut progress = AdoptionProgress::default();
         loop {
             self.until_provisional(&mut changes).await;
             self.resolve_round(&mut progress).await;
@@ -68,7 +68,7 @@ impl TopicAdopter {
         }
     }
 
-    async fn resolve_round(&self, progress: &mut RoundState) {
+    async fn resolve_round(&self, progress: &mut AdoptionProgress) {
         for entry in self.node.provisional.entries() {
             if !self.node.can_propose() {
                 return;
@@ -94,7 +94,7 @@ impl TopicAdopter {
     async fn resolve(
         &self,
         entry: &ProvisionalEntry,
-        progress: &mut RoundState,
+        progress: &mut AdoptionProgress,
     ) -> Result<bool, PublishError> {
         let topic = &entry.topic;
         if !self.node.cluster.catalog().is_id_used(topic.id) {
@@ -141,7 +141,7 @@ impl TopicAdopter {
     async fn merge(
         &self,
         entry: &ProvisionalEntry,
-        progress: &mut RoundState,
+        progress: &mut AdoptionProgress,
     ) -> Result<bool, PublishError> {
         let topic = &entry.topic;
         let inventory = self.topics.applied.inventory.lock().await;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::{InvalidSetting, PublishError, TopicError};
-use broker_api::{Acks, FailedCopies, id_of};
+use broker_api::{Acks, DeadLetterSources, id_of};
 use broker_gossip::RequiredDisks;
 use broker_partitions::partition::Partition;
 use broker_partitions::topic::{GossipTopic, Topic};
@@ -197,11 +197,11 @@ pub(super) fn check_size(topic: &Topic, batch: &Batch) -> Result<(), PublishErro
 
 /// Checks that every record of a batch decodes within the limits, which the batch's own validation does not cover. A
 /// door calls this once before appending a client's batch. Costs as much as decompressing the batch.
-pub fn check_records(batch: &Batch) -> Result<FailedCopies, PublishError> {
+pub fn check_records(batch: &Batch) -> Result<DeadLetterSources, PublishError> {
     let undecodable = |why: String| PublishError::Undecodable { why };
     compress::check_portable(batch).map_err(|error| undecodable(error.to_string()))?;
     let records = compress::records(batch).map_err(|error| undecodable(error.to_string()))?;
-    let copies = FailedCopies::in_batch(&records);
+    let copies = DeadLetterSources::in_batch(&records);
     let fault = records.without_contents().find_map(Result::err);
     fault.map_or(Ok(copies), |error| Err(undecodable(error.to_string())))
 }

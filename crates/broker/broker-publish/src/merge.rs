@@ -56,7 +56,7 @@ struct MergedBatch {
 /// A guard that counts a batch as in flight until the guard is dropped.
 struct LaneGuard<'a>(&'a MergeLanes, MergeKey);
 
-enum Admission<'a> {
+enum MergeDecision<'a> {
     Alone(LaneGuard<'a>),
     Merged {
         index: u32,
@@ -104,12 +104,12 @@ impl PublishService {
         };
 
         let (outcome, index) = match self.lanes.admit(key, &record, max)? {
-            Admission::Alone(_flight) => {
+            MergeDecision::Alone(_flight) => {
                 let builder = builder_with(&record, max)?;
                 let appended = self.append_built(topic, key.partition, builder, checked.options);
                 (Box::pin(appended).await, 0)
             }
-            Admission::Merged {
+            MergeDecision::Merged {
                 index,
                 outcome,
                 due,
@@ -187,7 +187,7 @@ impl MergeLanes {
         key: MergeKey,
         record: &Record,
         max: usize,
-    ) -> Result<Admission<'_>, PublishError> {
+    ) -> Result<MergeDecision<'_>, PublishError> {
         let mut lanes = self.0.lock();
         let lane = match lanes.entry(key) {
             MapEntry::Occupied(lane) => lane.into_mut(),
@@ -196,7 +196,7 @@ impl MergeLanes {
                     in_flight: 1,
                     next: None,
                 });
-                return Ok(Admission::Alone(LaneGuard(self, key)));
+                return Ok(MergeDecision::Alone(LaneGuard(self, key)));
             }
         };
 
@@ -220,7 +220,7 @@ impl MergeLanes {
             }
         };
 
-        Ok(Admission::Merged {
+        Ok(MergeDecision::Merged {
             index,
             outcome,
             due,

@@ -125,12 +125,16 @@ impl PublishService {
         Ok(())
     }
 
-    async fn batcher(&self, target: &Arc<Topic>, id: ProducerId) -> Result<Batcher, PublishError> {
+    async fn batcher(
+        &self,
+        target: &Arc<Topic>,
+        id: ProducerId,
+    ) -> Result<RepublishBatcher, PublishError> {
         let own = match target.as_gossip() {
             Some(target) => Some(self.gossip.begin_own_log(&target).await?),
             None => None,
         };
-        Ok(Batcher {
+        Ok(RepublishBatcher {
             own,
             partition_count: target.partition_count().max(1),
             batch_bytes: batch_bytes(target),
@@ -202,7 +206,7 @@ impl PublishService {
     }
 }
 
-struct Batcher {
+struct RepublishBatcher {
     /// This node's origin log, if the target is a gossip topic.
     own: Option<PartitionIndex>,
     partition_count: u32,
@@ -212,7 +216,7 @@ struct Batcher {
     partitions: SortedMap<PartitionIndex, (Sequence, BatchBuilder)>,
 }
 
-impl Batcher {
+impl RepublishBatcher {
     /// Adds a record, and returns the batch of its partition if that is full.
     fn push(
         &mut self,

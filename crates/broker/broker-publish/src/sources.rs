@@ -20,7 +20,7 @@ const AGENT_CHARS_MAX: usize = 64;
 const FORGOTTEN_SHARE: usize = 10;
 
 #[derive(Debug, Clone, Copy)]
-pub struct PublishSource<'a> {
+pub struct PublisherIdentity<'a> {
     pub client: IpAddr,
     pub agent: Option<&'a str>,
     pub producer: Option<ProducerId>,
@@ -45,14 +45,14 @@ struct PublisherEntry {
 }
 
 impl PublisherEntry {
-    fn is(&self, source: &PublishSource<'_>) -> bool {
+    fn is(&self, source: &PublisherIdentity<'_>) -> bool {
         let agent = shortened(source.agent.unwrap_or_default());
         self.client == source.client && *self.agent == *agent
     }
 }
 
 impl Publishers {
-    pub fn note(&self, topic: TopicId, source: &PublishSource<'_>, records: u64, now: Instant) {
+    pub fn note(&self, topic: TopicId, source: &PublisherIdentity<'_>, records: u64, now: Instant) {
         let mut table = self.0.lock();
         let PublisherTable { topics, count } = &mut *table;
         let publishers = topics.entry(topic).or_default();
@@ -129,7 +129,7 @@ impl PublisherTable {
 }
 
 impl PublishService {
-    pub fn note_publisher(&self, topic: &TopicName, source: &PublishSource<'_>, records: u64) {
+    pub fn note_publisher(&self, topic: &TopicName, source: &PublisherIdentity<'_>, records: u64) {
         if let Some(topic) = self.topics.by_name(topic) {
             let now = self.node.now();
             self.publishers.note(topic.id, source, records, now);

@@ -24,11 +24,11 @@ const READ_BYTES_MIN: usize = 256 * 1024;
 const KEPT_FOR: Duration = Duration::from_millis(500);
 
 #[derive(Debug, Default)]
-pub struct ReadAhead(Mutex<SortedMap<PartitionId, Arc<NextRead>>>);
+pub struct ReadAhead(Mutex<SortedMap<PartitionId, Arc<PrefetchSlot>>>);
 
 /// A read that will probably be requested soon.
 #[derive(Debug)]
-pub(super) struct NextRead {
+pub(super) struct PrefetchSlot {
     id: PartitionId,
     from: Offset,
     bytes_max: usize,
@@ -46,7 +46,7 @@ pub(super) struct PrefetchReader<'a> {
     /// `None` if the pass must not block.
     pub(super) store: Option<&'a dyn Reader>,
     /// The read-aheads to start after the pass.
-    pub(super) next: Vec<NextRead>,
+    pub(super) next: Vec<PrefetchSlot>,
 }
 
 impl PrefetchReader<'_> {
@@ -77,7 +77,7 @@ impl PrefetchReader<'_> {
         if let Some(from) = next.filter(|next| *next < replica.end())
             && bytes_of(&batches) >= READ_BYTES_MIN
         {
-            self.next.push(NextRead {
+            self.next.push(PrefetchSlot {
                 id: replica.id,
                 from,
                 bytes_max,
@@ -110,7 +110,7 @@ impl PrefetchReader<'_> {
 impl ReadAhead {
     /// Starts the read-aheads, which run in sequence on one thread. Skips a read-ahead if its partition already has one, or if
     /// no memory is available for it.
-    pub(super) fn start(self: &Arc<Self>, node: &Arc<Node>, next: Vec<NextRead>) {
+    pub(super) fn start(self: &Arc<Self>, node: &Arc<Node>, next: Vec<PrefetchSlot>) {
         let reads = Vec::from_iter(next.into_iter().filter_map(|it| self.admit(it)));
         if reads.is_empty() {
             return;
@@ -133,7 +133,7 @@ impl ReadAhead {
         });
     }
 
-    fn admit(&self, read: NextRead) -> Option<Arc<NextRead>> {
+    fn admit(&self, read: PrefetchSlot) -> Option<Arc<PrefetchSlot>> {
         let mut reads = self.0.lock();
         let reserved: usize = reads.values().map(|it| it.bytes_max).sum();
         if reads.contains_key(&read.id) || reserved + read.bytes_max > cache_bytes_max() {
@@ -152,7 +152,7 @@ impl ReadAhead {
     }
 }
 
-impl NextRead {
+impl PrefetchSlot {
     /// Reads the batches, unless another thread has already started this read. Returns an empty list on error; the
     /// reader then gets the same error from its own read.
     fn run(&self, store: &dyn Reader) -> &Vec<Batch> {

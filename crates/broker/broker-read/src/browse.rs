@@ -32,7 +32,7 @@ use sorted::SortedMap;
 use wire::cursor::{BrowseCursor, BrowseKind, BrowsePosition, BrowsedTopic};
 
 use self::lane::PartitionBuffer;
-use self::merge::Page;
+use self::merge::BrowsePageBuilder;
 use self::survey::{LogBounds, TopicBounds};
 use super::ReadService;
 
@@ -81,7 +81,7 @@ impl ReadService {
             chain.reverse();
         }
 
-        let mut page = Page::new(request);
+        let mut page = BrowsePageBuilder::new(request);
         let mut visits = Vec::new();
         let mut is_stopped = false;
         for (topic, before) in unfinished(&chain, cursor) {
@@ -129,7 +129,7 @@ impl ReadService {
     /// Adds the records of one generation to the page.
     async fn visit(
         &self,
-        page: &mut Page<'_>,
+        page: &mut BrowsePageBuilder<'_>,
         topic: &Arc<Topic>,
         mut survey: TopicBounds,
         before: Option<&BrowsedTopic>,
@@ -249,7 +249,7 @@ impl GenerationRead {
     }
 }
 
-impl Page<'_> {
+impl BrowsePageBuilder<'_> {
     /// Returns the offsets from `at` on that still exist, and reports the deleted ones as a gap.
     fn retained(&mut self, index: PartitionIndex, at: Offset, log: &LogBounds) -> Range<Offset> {
         if at < log.start {
@@ -328,6 +328,6 @@ fn not_stored(request: &BrowseRequest, current: &Topic) -> BrowsePage {
     };
     BrowsePage {
         is_stored: false,
-        ..Page::new(request).into_browsed(head)
+        ..BrowsePageBuilder::new(request).into_browsed(head)
     }
 }

@@ -23,7 +23,7 @@ use model::TopicId;
 use sorted::{Order as _, SortedMap};
 use tokio::time::Instant;
 
-use self::bounds::Bounds;
+use self::bounds::ReadableRanges;
 use self::collect::{PartitionSlot, ResponseLimits, ResponseSize};
 use self::links::LinkRead;
 use self::reader::PartitionReader;
@@ -163,7 +163,7 @@ impl ReadService {
     async fn skip_deleted(&self, readers: &mut [PartitionReader]) -> bool {
         let missed = readers.iter().filter(|it| it.missed_start().is_some());
         let logs = missed.flat_map(PartitionReader::earlier_logs).collect();
-        let mut bounds = Bounds::new(Isolation::Uncommitted);
+        let mut bounds = ReadableRanges::new(Isolation::Uncommitted);
         self.find_bounds(logs, &mut bounds).await;
         let mut has_moved = false;
         for reader in readers {
@@ -205,7 +205,7 @@ impl ReadService {
         readers: Vec<PartitionReader>,
         request: &ChainReadRequest,
     ) -> Vec<Result<ChainReadResult, FetchError>> {
-        let mut bounds = Bounds::new(request.isolation);
+        let mut bounds = ReadableRanges::new(request.isolation);
         for reader in &readers {
             if let Some((log, (offsets, watermarks))) = reader.log().zip(reader.part.bounds.clone())
             {

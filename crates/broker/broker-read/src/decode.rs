@@ -37,7 +37,7 @@ const WHOLE_RECORDS_MIN: usize = 32;
 const WHOLE_BYTES_MAX: usize = 2 * 1024 * 1024;
 
 #[derive(Debug, Default)]
-pub struct Decoder {
+pub struct RecordDecoder {
     pub found: DecodedRecords,
     pub(super) max_records: usize,
     order: ReadOrder,
@@ -73,7 +73,7 @@ pub struct WholeBatch {
     pub batch: Batch,
 }
 
-impl ActiveRead<Decoder> {
+impl ActiveRead<RecordDecoder> {
     /// Builds the response. `before` is the cursor of the request.
     pub fn into_polled(mut self, before: Option<&Cursor>) -> PollResponse {
         let failed = self.stop().into_iter();
@@ -87,7 +87,7 @@ impl ActiveRead<Decoder> {
     }
 }
 
-impl ScanOutput for Decoder {
+impl ScanOutput for RecordDecoder {
     const POLICY: OutputPolicy = OutputPolicy::RECORDS;
 
     fn prefer_runs(&mut self) {
@@ -256,7 +256,7 @@ impl ScanOutput for Decoder {
     }
 }
 
-impl Decoder {
+impl RecordDecoder {
     pub fn new(max_records: usize, order: ReadOrder) -> Self {
         Self {
             max_records: max_records.clamp(1, POLL_RECORDS_MAX),

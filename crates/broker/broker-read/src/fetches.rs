@@ -20,7 +20,7 @@ use sorted::{Order as _, SortedMap, SortedSet};
 use tasks::try_join_all;
 use tokio::time::{Instant, sleep};
 
-use crate::shared::{FetchResult, LeaderFetch, SharedCalls};
+use crate::shared::{FetchResult, LeaderFetch, SharedLeaderCalls};
 
 const PAUSE: Duration = Duration::from_millis(500);
 /// The pause after an empty response for a superseded topic. A leader does not long-poll at the end of such a topic.
@@ -32,7 +32,7 @@ const SHARE_BYTES_MIN: usize = 1 << 20;
 
 #[derive(Debug)]
 pub(crate) struct LeaderFetches {
-    calls: Arc<SharedCalls>,
+    calls: Arc<SharedLeaderCalls>,
     topic: Arc<Topic>,
     size: FetchSize,
     isolation: Isolation,
@@ -69,7 +69,7 @@ impl FetchSize {
 
 impl LeaderFetches {
     pub(crate) fn new(
-        calls: &Arc<SharedCalls>,
+        calls: &Arc<SharedLeaderCalls>,
         topic: &Arc<Topic>,
         partitions: Vec<PartitionIndex>,
         size: FetchSize,
@@ -245,7 +245,7 @@ impl LeaderFetches {
 }
 
 /// Runs a fetch. If the partitions have moved, retries with their new leaders, which must all respond.
-async fn run(calls: Arc<SharedCalls>, fetch: LeaderFetch) -> FetchResult {
+async fn run(calls: Arc<SharedLeaderCalls>, fetch: LeaderFetch) -> FetchResult {
     let isolation = fetch.isolation;
     let topic = fetch.topic;
     let size = fetch.size;

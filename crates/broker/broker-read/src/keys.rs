@@ -22,7 +22,7 @@ use sorted::SortedMap;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Instant, timeout_at};
 
-use self::hashed::HashedKeys;
+use self::hashed::HashedKeyTable;
 pub(crate) use self::hashed::KeyLookup;
 pub use self::index::{IndexFreshness, IndexState, KeyIndex, KeyTable, KeyTableInput};
 use crate::ReadService;
@@ -36,12 +36,12 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The indexes that were built for clients of this node, by topic.
 #[derive(Debug, Default)]
-pub struct KeyIndexes(Mutex<Registry>);
+pub struct KeyIndexes(Mutex<KeyIndexRegistry>);
 
 #[derive(Debug, Default)]
-struct Registry {
+struct KeyIndexRegistry {
     /// The index of each topic, with the time of its last use.
-    indexes: SortedMap<TopicName, (Arc<KeyIndex<HashedKeys>>, Instant)>,
+    indexes: SortedMap<TopicName, (Arc<KeyIndex<HashedKeyTable>>, Instant)>,
     swept_at: Option<Instant>,
 }
 
@@ -53,13 +53,13 @@ impl ReadService {
         mode: ReadMode,
         freshness: IndexFreshness,
         until: Instant,
-    ) -> Result<Option<OwnedMutexGuard<IndexState<HashedKeys>>>, FetchError> {
+    ) -> Result<Option<OwnedMutexGuard<IndexState<HashedKeyTable>>>, FetchError> {
         let index = self.key_index(topic);
         let locked = timeout_at(until, index.lock(self, topic, mode, freshness));
         locked.await.ok().transpose()
     }
 
-    fn key_index(&self, topic: &Topic) -> Arc<KeyIndex<HashedKeys>> {
+    fn key_index(&self, topic: &Topic) -> Arc<KeyIndex<HashedKeyTable>> {
         let mut registry = self.keys.0.lock();
         let now = Instant::now();
         let entry = registry.indexes.entry(topic.name.clone());
@@ -80,8 +80,8 @@ impl ReadService {
 }
 
 /// Creates an index. Its memory is charged to the user who needs it first.
-fn new_index(node: &Node, topic: &Topic) -> Arc<KeyIndex<HashedKeys>> {
+fn new_index(node: &Node, topic: &Topic) -> Arc<KeyIndex<HashedKeyTable>> {
     let tenant = current_tenant();
     let holder = node.budget.keys.holder(tenant.name().unwrap_or_default());
-    Arc::new(KeyIndex::new(topic.id, HashedKeys::new(holder.share())))
+    Arc::new(KeyIndex::new(topic.id, HashedKeyTable::new(holder.share())))
 }

@@ -13,7 +13,7 @@ use futures_util::future::{BoxFuture, join};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use links::prelude::*;
 use model::{Offset, PartitionIndex, TopicName};
-use tasks::Concurrently as _;
+use tasks::ConcurrentStreamExt as _;
 use tokio::time::Instant;
 use wire::{RecordVersion, partition_for_key};
 
@@ -25,7 +25,7 @@ const SEARCHED_AT_ONCE: usize = 4;
 const ALL_OFFSETS: Range<Offset> = Offset::ZERO..Offset::MAX;
 
 /// The newest record of a key, according to a topic's index.
-enum IndexedRecord {
+enum NewestRecordLookup {
     Found(Delivered),
     Absent,
     /// The index has no answer. The caller then searches the logs, and that search also decides how to treat an
@@ -48,9 +48,9 @@ impl ReadService {
                 && self.node.catalog().is_compacted(current.id)
             {
                 match self.last_by_index(&current, key, mode).await {
-                    IndexedRecord::Found(record) => return Ok(Some(record)),
-                    IndexedRecord::Absent => return Ok(None),
-                    IndexedRecord::Unknown => {}
+                    NewestRecordLookup::Found(record) => return Ok(Some(record)),
+                    NewestRecordLookup::Absent => return Ok(None),
+                    NewestRecordLookup::Unknown => {}
                 }
             }
 
@@ -82,7 +82,7 @@ impl ReadService {
         topic: &Arc<Topic>,
         key: &Bytes,
         mode: ReadMode,
-    ) -> IndexedRecord {
+    ) -> NewestRecordLookup {
         let until = Instant::now() + INDEXING_TIME;
         let mut removed = Vec::new();
         loop {
@@ -92,8 +92,8 @@ impl ReadService {
                 Ok(None) | Err(_) => KeyLookup::Unknown,
             };
             let (link, mut versions) = match lookup {
-                KeyLookup::Unknown => return IndexedRecord::Unknown,
-                KeyLookup::Absent => return IndexedRecord::Absent,
+                KeyLookup::Unknown => return NewestRecordLookup::Unknown,
+                KeyLookup::Absent => return NewestRecordLookup::Absent,
                 KeyLookup::In(link, versions) => (link, versions),
             };
             versions.retain(|it| !removed.contains(it));
@@ -102,21 +102,21 @@ impl ReadService {
                 // predecessors, so the key is known to be absent only if the topic has no predecessor.
                 let is_only_link = self.topics.predecessors_of(topic).is_empty();
                 return if is_only_link {
-                    IndexedRecord::Absent
+                    NewestRecordLookup::Absent
                 } else {
-                    IndexedRecord::Unknown
+                    NewestRecordLookup::Unknown
                 };
             };
 
             let Some(link) = self.topics.by_id(link) else {
-                return IndexedRecord::Unknown;
+                return NewestRecordLookup::Unknown;
             };
             let link = self.with_subscription(link, mode).await;
             match self.record_at(&link, key, version).await {
-                Ok(Some(found)) => return IndexedRecord::Found(found),
+                Ok(Some(found)) => return NewestRecordLookup::Found(found),
                 // Retention has removed the record, or compaction has just replaced it with a newer one.
                 Ok(None) => removed.push(version),
-                Err(_) => return IndexedRecord::Unknown,
+                Err(_) => return NewestRecordLookup::Unknown,
             }
         }
     }

@@ -69,7 +69,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use self::ahead::PrefetchReader;
 pub use self::ahead::ReadAhead;
-pub use self::decode::{Decoder, WholeBatch, detached};
+pub use self::decode::{RecordDecoder, WholeBatch, detached};
 pub use self::fetches::FetchSize;
 pub use self::keys::{IndexFreshness, IndexState, KeyIndex, KeyIndexes, KeyTable, KeyTableInput};
 pub use self::output::ScanOutput;
@@ -78,7 +78,7 @@ pub use self::progress::ActiveRead;
 use self::progress::next_response;
 use self::scan::ScanOutcome;
 pub use self::scan::{ReadPurpose, Scan};
-pub use self::shared::SharedCalls;
+pub use self::shared::SharedLeaderCalls;
 pub use self::start::check_cursor;
 use self::stored::BatchCollector;
 pub use self::unordered::UnorderedCursor;
@@ -95,7 +95,7 @@ type Interrupt<'a> = Pin<&'a mut (dyn FusedFuture<Output = ()> + Send + 'a)>;
 pub struct ReadService {
     pub node: Arc<Node>,
     pub remote: RpcClient,
-    pub calls: Arc<SharedCalls>,
+    pub calls: Arc<SharedLeaderCalls>,
     pub ahead: Arc<ReadAhead>,
     /// The byte limit that the reads of group members share. It is applied here because the doors do not limit group
     /// reads.
@@ -200,7 +200,7 @@ impl ReadService {
             }
 
             let output = |request: &ReadRequest| {
-                Decoder::new(request.max_records, request.order)
+                RecordDecoder::new(request.max_records, request.order)
                     .preferring_runs(request.prefers_runs, batch_records_max)
             };
             let never = pin!(pending().fuse());
@@ -219,9 +219,9 @@ impl ReadService {
     /// Runs the read loop for a group member. Not generic, so that the loop is compiled only in this crate.
     pub fn wait_for_records<'a>(
         &'a self,
-        read: Box<ActiveRead<Decoder>>,
+        read: Box<ActiveRead<RecordDecoder>>,
         memory: &'a mut ResponseMemory,
-    ) -> BoxFuture<'a, Result<Box<ActiveRead<Decoder>>, FetchError>> {
+    ) -> BoxFuture<'a, Result<Box<ActiveRead<RecordDecoder>>, FetchError>> {
         Box::pin(async move {
             // Pass the deadline as the interrupt, so that it also ends a wait for response memory.
             let deadline = pin!(sleep_until(read.deadline).fuse());

@@ -27,7 +27,7 @@ use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, stream};
 use model::{StartAt, TopicId, TopicName};
 use sorted::SortedMap;
-use tasks::{Concurrently as _, join_all};
+use tasks::{ConcurrentStreamExt as _, join_all};
 use tokio::time::{Instant, timeout_at};
 use wire::cursor::Cursor;
 

@@ -17,7 +17,7 @@ use super::output::ScanOutput;
 use super::scan::{ReadPurpose, Scan};
 use crate::SLOW_LEADER_WAIT;
 use crate::fetches::LeaderFetches;
-use crate::shared::SharedCalls;
+use crate::shared::SharedLeaderCalls;
 
 /// The timeout for the first responses of all leaders, if the read's deadline leaves time to receive late responses
 /// afterwards.
@@ -109,7 +109,7 @@ impl<O: ScanOutput> ActiveRead<O> {
     /// or a leader is down. All the joined reads then share those responses.
     pub(super) fn follow_leaders(
         &mut self,
-        calls: &Arc<SharedCalls>,
+        calls: &Arc<SharedLeaderCalls>,
         partitions: Vec<PartitionIndex>,
     ) -> bool {
         match &self.fetches {

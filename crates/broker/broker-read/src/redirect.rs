@@ -9,7 +9,7 @@ use broker_partitions::topic::Topic;
 use model::{NodeId, TopicId};
 use tokio::time::Instant;
 
-use super::{ActiveRead, Decoder, ReadService};
+use super::{ActiveRead, ReadService, RecordDecoder};
 use crate::rpc;
 
 impl ReadService {
@@ -46,7 +46,7 @@ impl ReadService {
     pub async fn read_at(
         &self,
         node: NodeId,
-        read: &mut ActiveRead<Decoder>,
+        read: &mut ActiveRead<RecordDecoder>,
     ) -> Result<bool, FetchError> {
         let ActiveRead { scan, .. } = read;
         if node == self.node.id() {

@@ -33,7 +33,7 @@ type FetchKey = (
 );
 
 #[derive(Debug)]
-pub struct SharedCalls {
+pub struct SharedLeaderCalls {
     pub(crate) remote: RpcClient,
     fetches: InFlightCalls<FetchKey, FetchResult>,
     watches: InFlightCalls<WatchKey, Result<Vec<TopicId>, Outage>>,
@@ -53,7 +53,7 @@ pub(crate) struct LeaderFetch {
     pub(crate) wait: Duration,
 }
 
-impl SharedCalls {
+impl SharedLeaderCalls {
     pub fn new(remote: RpcClient) -> Arc<Self> {
         Arc::new(Self {
             remote,

@@ -24,7 +24,7 @@ use sorted::{SortedMap, SortedSet};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::sleep;
 
-use self::interim_leaders::InterimLeaders;
+use self::interim_leaders::InterimLeaderRanks;
 use self::sick_followers::UnhealthyFollowers;
 use self::slow_leaders::SlowLeaders;
 use super::Replication;
@@ -104,7 +104,7 @@ impl Replication {
             ..PendingActions::default()
         };
         let must_leave_all = !self.node.can_write_state() || self.node.steps_aside();
-        let mut interim_leaders = InterimLeaders::default();
+        let mut interim_leaders = InterimLeaderRanks::default();
 
         let is_fenced = |node| catalog.node(node).is_none_or(|node| node.fenced);
         let is_receiving = |node| self.node.cluster.is_transferring(node);
@@ -213,7 +213,7 @@ impl Replication {
     fn next_leader(
         &self,
         catalog: &Catalog,
-        interim_leaders: &mut InterimLeaders,
+        interim_leaders: &mut InterimLeaderRanks,
         replica: &Replica,
         agreed: &PartitionState,
     ) -> Option<NodeId> {

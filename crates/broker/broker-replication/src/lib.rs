@@ -37,7 +37,7 @@ use sorted::SortedSet;
 use tokio::time::timeout_at;
 use tokio::time::{Instant, timeout};
 
-use self::serve::Followers;
+use self::serve::FollowerSessions;
 
 /// The time for committing accepted batches before a leadership transfer, in addition to two round trips.
 const DRAIN_TIMEOUT: Duration = Duration::from_millis(200);
@@ -52,7 +52,7 @@ pub struct Replication {
     remote: RpcClient,
     topics: Arc<Topics>,
     watchdog: Arc<Watchdog>,
-    followers: Followers,
+    followers: FollowerSessions,
     /// The times of the recent failed repairs, by partition and offset. The lock also serializes repairs.
     repairs: tokio::sync::Mutex<HashMap<(PartitionId, Offset), Instant>>,
 }
@@ -65,7 +65,7 @@ impl Replication {
         watchdog: Arc<Watchdog>,
     ) -> Arc<Self> {
         Arc::new(Self {
-            followers: Followers::default(),
+            followers: FollowerSessions::default(),
             repairs: tokio::sync::Mutex::default(),
             node,
             remote,

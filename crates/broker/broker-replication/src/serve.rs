@@ -23,7 +23,7 @@ use seglog::{ReadError, Store};
 use tokio::time::{Instant, sleep_until};
 
 use self::session::FetchSession;
-pub(crate) use self::session::Followers;
+pub(crate) use self::session::FollowerSessions;
 use super::Replication;
 use crate::message::{
     ChangedReplica, FetchLane, FollowedReplica, FollowerAction, FollowerLog, ReplicaUpdate,
@@ -38,7 +38,7 @@ pub(crate) struct FetchLimits {
     deadline: Instant,
 }
 
-struct StoreRead {
+struct StoreReadOutcome {
     fits: bool,
     next: Option<FollowerAction>,
 }
@@ -285,12 +285,12 @@ fn read(
     extent: FollowerLog,
     fits: bool,
     bytes_max: usize,
-) -> Result<StoreRead, ReadError> {
+) -> Result<StoreReadOutcome, ReadError> {
     if !fits || extent.end < replica.start() {
         let joint = replica.joint(store, node, extent.tip())?;
         if let Some(next) = FollowerAction::of(joint) {
             let next = Some(next);
-            return Ok(StoreRead { fits: false, next });
+            return Ok(StoreReadOutcome { fits: false, next });
         }
     }
     let mut next = None;
@@ -301,5 +301,5 @@ fn read(
             store.read(replica.id, from, bytes_max)?,
         ));
     }
-    Ok(StoreRead { fits: true, next })
+    Ok(StoreReadOutcome { fits: true, next })
 }

@@ -8,7 +8,7 @@ use broker_partitions::topic::Topic;
 use futures_util::{StreamExt as _, stream};
 use model::{Mode, NodeId, Timestamp, TopicName};
 use sorted::SortedMap;
-use tasks::Concurrently as _;
+use tasks::ConcurrentStreamExt as _;
 
 use super::route::{FAILOVER_TIMEOUT, of_empty_log};
 use super::{SCHEDULED, Scheduler};

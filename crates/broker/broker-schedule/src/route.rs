@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use broker_api::error::{Outage, PublishError, ScheduleError, TopicError};
 use broker_api::{SCHEDULED_PAGE_MAX, ScheduleReceipt, ScheduledMessage};
-use broker_coordinator::Failover;
+use broker_coordinator::FailoverDeadline;
 use broker_partitions::topic::Topic;
 use broker_remote::RpcError;
 use broker_remote::version::VERSION_OF_QUEUES;
@@ -87,7 +87,7 @@ impl Scheduler {
         operation: &ScheduleOperation,
         retry_for: Duration,
     ) -> Result<ScheduleResponse, ScheduleError> {
-        let failover = Failover::lasting(retry_for);
+        let failover = FailoverDeadline::lasting(retry_for);
         let mut unknown_outcome = None;
         loop {
             let location = SCHEDULED.locate(&self.node.cluster.catalog(), target.id.as_bytes());

@@ -37,7 +37,7 @@ const TOPIC_HOLDER_PREFIX: char = '*';
 /// A command that has passed this node's limit checks. It counts against the limits until it is settled, because the
 /// catalog may not include it yet.
 #[derive(Debug)]
-pub(crate) struct Proposal {
+pub(crate) struct PendingProposal {
     name: TopicName,
     command: Command,
     tenant: Tenant,
@@ -107,7 +107,7 @@ impl Topics {
         name: &TopicName,
         command: &Command,
         permit: Permit<'_>,
-    ) -> Result<Option<Arc<Proposal>>, TopicError> {
+    ) -> Result<Option<Arc<PendingProposal>>, TopicError> {
         let tenant = permit.tenant();
 
         // The catalog is read under this lock, so that it includes every proposal that has been settled.
@@ -152,7 +152,7 @@ impl Topics {
             }
         }
 
-        let proposal = Arc::new(Proposal {
+        let proposal = Arc::new(PendingProposal {
             name: name.clone(),
             command: command.clone(),
             tenant,
@@ -172,7 +172,7 @@ impl Topics {
         self.admit(name, command, permit).map(|it| self.settle(it))
     }
 
-    pub(crate) fn settle(&self, proposal: Option<Arc<Proposal>>) {
+    pub(crate) fn settle(&self, proposal: Option<Arc<PendingProposal>>) {
         if let Some(proposal) = proposal {
             let mut proposals = self.proposals.lock();
             proposals.retain(|it| !Arc::ptr_eq(it, &proposal));

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use broker_access::Permit;
 use broker_api::environment::ProposeError;
-use broker_api::error::{InvalidGrowth, InvalidSetting, TopicError};
+use broker_api::error::{InvalidPartitionIncrease, InvalidSetting, TopicError};
 use broker_api::{
     ChangeMode, ConfigurationEdit, ConfiguredTopic, NewTopic, REQUESTED_MIN_ISR, Reconfiguration,
     ReplicationChanges, TopicChanges, TopicConfiguration, TopicDefinition, TopicKind,
@@ -112,7 +112,7 @@ impl Topics {
         self.fit_in_sync_min(&mut configuration, definition.replication_factor);
         let logs = (configuration.mode == Mode::Gossip).then(|| self.node.catalog().slots());
         if let Some(logs) = logs.filter(|logs| definition.partitions > Some(*logs)) {
-            return Err(invalid_growth(InvalidGrowth::Gossip { logs }));
+            return Err(invalid_growth(InvalidPartitionIncrease::Gossip { logs }));
         }
         let mut new = NewTopic {
             name: definition.name,
@@ -278,10 +278,12 @@ impl Topics {
 
         if !topic.needs_leaders() {
             let logs = self.node.catalog().slots();
-            return Err(invalid_growth(InvalidGrowth::Gossip { logs }));
+            return Err(invalid_growth(InvalidPartitionIncrease::Gossip { logs }));
         }
         if count <= present {
-            return Err(invalid_growth(InvalidGrowth::NoIncrease { present }));
+            return Err(invalid_growth(InvalidPartitionIncrease::NoIncrease {
+                present,
+            }));
         }
         if count > PARTITIONS_PER_TOPIC_MAX {
             return Err(TopicError::Partitions(count));
@@ -373,7 +375,7 @@ fn difference(id: TopicId, before: &TopicConfiguration, after: &TopicConfigurati
     }
 }
 
-const fn invalid_growth(why: InvalidGrowth) -> TopicError {
+const fn invalid_growth(why: InvalidPartitionIncrease) -> TopicError {
     TopicError::Setting(InvalidSetting::Growth(why))
 }
 

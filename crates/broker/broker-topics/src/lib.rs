@@ -63,7 +63,7 @@ use self::applied::{AppliedCatalog, StoreInventory};
 use self::expected::AwaitedTopics;
 use self::last_known::ReplicaViewCache;
 use self::replicas::ReplicaResources;
-use self::snapshots::Snapshots;
+use self::snapshots::SnapshotTracker;
 
 /// The timeout for refreshing the catalog when a topic is not known locally.
 const REFRESH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -86,8 +86,8 @@ pub struct Topics {
     pub(crate) ages: RecordAges,
     pub last_known: ReplicaViewCache,
     pub shared: ReplicaResources,
-    snapshots: Snapshots,
-    proposals: Mutex<Vec<Arc<budgets::Proposal>>>,
+    snapshots: SnapshotTracker,
+    proposals: Mutex<Vec<Arc<budgets::PendingProposal>>>,
 }
 
 #[derive(Debug, Default)]
@@ -126,7 +126,7 @@ impl Topics {
             ages: RecordAges::new(ages),
             last_known: ReplicaViewCache::default(),
             shared: ReplicaResources::new(&node),
-            snapshots: Snapshots::default(),
+            snapshots: SnapshotTracker::default(),
             proposals: Mutex::default(),
             node,
             remote,

@@ -15,7 +15,7 @@ use broker_partitions::replica::idle::UnsettledPartitions;
 use broker_partitions::replica::ids::{MessageIdPool, MessageIdTable};
 use broker_partitions::replica::jumps::RollbackTime;
 use broker_partitions::replica::origin::AppendedLogs;
-use broker_partitions::replica::partial::{NodeBatchCache, PartialBatchCache};
+use broker_partitions::replica::partial::{PartialBatchCache, SharedPartialBatchCache};
 use broker_partitions::replica::producers::ProducerTable;
 use broker_partitions::replica::tail::TailCache;
 use broker_partitions::replica::unsynced::EpochBumpQueue;
@@ -56,7 +56,7 @@ pub struct ReplicaResources {
     pub grown: Arc<AppendedLogs>,
     pub rollback: Arc<RollbackTime>,
     fresh_bytes: Arc<AtomicUsize>,
-    partial: Arc<Mutex<NodeBatchCache>>,
+    partial: Arc<Mutex<SharedPartialBatchCache>>,
     pub(crate) ids: Arc<MessageIdPool>,
     runtime: Handle,
 }

@@ -25,12 +25,12 @@ const SAVE_INTERVAL: Duration = Duration::from_secs(5);
 const WRITE_BYTES: usize = 4 << 20;
 
 #[derive(Debug, Default)]
-pub(super) struct Snapshots {
+pub(super) struct SnapshotTracker {
     /// The replicas that idempotent producers write to.
-    pub(super) replicas: ReplicaList,
-    pub(super) transactional: ReplicaList,
+    pub(super) replicas: WeakReplicaList,
+    pub(super) transactional: WeakReplicaList,
     /// The replicas that have had message ids.
-    pub(super) with_ids: ReplicaList,
+    pub(super) with_ids: WeakReplicaList,
     /// The bytes that a restart would have to replay.
     unsaved_bytes: AtomicU64,
     save_now: Notify,
@@ -40,9 +40,9 @@ pub(super) struct Snapshots {
 
 /// A list that does not keep its replicas open.
 #[derive(Debug, Default)]
-pub(super) struct ReplicaList(Mutex<Vec<Weak<Replica>>>);
+pub(super) struct WeakReplicaList(Mutex<Vec<Weak<Replica>>>);
 
-impl ReplicaList {
+impl WeakReplicaList {
     pub(super) fn add(&self, replica: &Arc<Replica>) {
         self.0.lock().push(Arc::downgrade(replica));
     }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::error::{Outage, TopicError, TransactionError};
-use broker_coordinator::{CoordinatorLocation, Failover, NoCoordinatorReason};
+use broker_coordinator::{CoordinatorLocation, FailoverDeadline, NoCoordinatorReason};
 use broker_remote::version::VERSION_OF_TRANSACTIONS;
 use broker_remote::{RpcError, unexpected_response};
 use futures_util::FutureExt as _;
@@ -99,7 +99,7 @@ impl Transactions {
         index: PartitionIndex,
         request: &Request,
     ) -> Result<Reply, TransactionError> {
-        let failover = Failover::lasting(FAILOVER_TIMEOUT);
+        let failover = FailoverDeadline::lasting(FAILOVER_TIMEOUT);
         loop {
             let replied = match self.locate(index) {
                 Ok(it) if it.node == self.node.id() => self.serve(index, request.clone()).await,

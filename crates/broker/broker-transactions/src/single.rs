@@ -39,7 +39,7 @@ struct PartitionBatches {
 
 /// An attempt to run a transaction. Dropping it aborts the transaction, so that readers do not wait for a client that
 /// has disconnected.
-struct Attempt {
+struct TransactionAttempt {
     service: Arc<Transactions>,
     id: TransactionalId,
     number: u64,
@@ -75,7 +75,7 @@ impl Transactions {
 
         self.prepare().await?;
         let targets = targets_of(&parts, input.as_ref());
-        let mut attempt = Attempt {
+        let mut attempt = TransactionAttempt {
             service: Arc::clone(self),
             id: id.clone(),
             number: u64::from_ne_bytes(self.node.random_bytes()),
@@ -235,7 +235,7 @@ impl Transactions {
     }
 }
 
-impl Attempt {
+impl TransactionAttempt {
     async fn commit(mut self, receipts: Vec<Receipt>) -> Result<TransactResponse, TransactError> {
         match self.finish(Some(encode_receipts(&receipts))).await {
             // `Concurrent` counts as success too: the commit is on disk, and only its markers are still being written.
@@ -267,7 +267,7 @@ impl Attempt {
     }
 }
 
-impl Drop for Attempt {
+impl Drop for TransactionAttempt {
     fn drop(&mut self) {
         if !self.is_finished && !self.service.node.is_closed() {
             let service = Arc::clone(&self.service);

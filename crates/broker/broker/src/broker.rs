@@ -10,7 +10,7 @@ use broker_api::error::OpenError;
 use broker_api::{BrokerOptions, ClientConnections, LoginOptions};
 use broker_partitions::metadata::MetadataDb;
 use broker_partitions::node::Environment;
-use broker_partitions::tasks::Tasks;
+use broker_partitions::tasks::BackgroundTasks;
 use catalog::Command;
 use futures_util::future::BoxFuture;
 use seglog::Store;
@@ -26,7 +26,7 @@ pub struct Broker {
     services: Arc<Services>,
     owner: Client,
     /// The background tasks. Dropping the last clone signals them to stop.
-    tasks: Arc<Tasks>,
+    tasks: Arc<BackgroundTasks>,
 }
 
 impl Broker {

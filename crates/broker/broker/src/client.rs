@@ -44,7 +44,7 @@ use tokio::time::Instant;
 
 pub use self::cluster::ClusterMonitor;
 pub use self::gate::{Client, NotReadyCause, Readiness};
-pub use self::publish::TopicProducer;
+pub use self::publish::TopicProducerGrant;
 pub use self::transactions::AddedPartitions;
 pub use self::writer::TopicWriter;
 

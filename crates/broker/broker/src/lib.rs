@@ -57,11 +57,11 @@ pub use broker_api::*;
 pub use broker_gossip::SyncObstacle;
 pub use broker_groups::reread_progress;
 pub use broker_mqtt::{
-    MqttBulkDeletion, MqttConnect, MqttConnection, MqttEvent, MqttFollower, MqttPublish,
+    MqttBulkDeletion, MqttConnect, MqttConnection, MqttEvent, MqttFilterStream, MqttPublish,
     MqttRecord, MqttRetainedDeletion, MqttRetainedList, MqttRetainedScope, MqttSession,
     MqttSessionList, MqttStats, MqttTraffic,
 };
-pub use broker_nodes::directory::{NodeNames, NodeSyntax, with_node_names};
+pub use broker_nodes::directory::{NodeIdSyntax, NodeNames, with_node_names};
 pub use broker_partitions::standalone::StandaloneCluster;
 pub use broker_partitions::storage_identity::bind;
 pub use broker_partitions::stored::{

@@ -28,7 +28,7 @@ use model::{BootId, PartitionId, TopicId};
 use seglog::Store;
 use sorted::{SortedMap, SortedSet};
 
-pub(crate) struct RestoredState {
+pub(crate) struct LoadedState {
     pub(crate) metadata: MetadataDb,
     pub(crate) registration: RegistrationState,
     pub(crate) directory: DataDirectory,
@@ -41,9 +41,9 @@ pub(crate) async fn restore(
     data: &Path,
     environment: &Environment,
     options: &BrokerOptions,
-) -> Result<RestoredState, OpenError> {
+) -> Result<LoadedState, OpenError> {
     check_settings(&options.topic_defaults).map_err(OpenError::Defaults)?;
-    let opening = Restorer {
+    let opening = StateLoader {
         store: Arc::clone(&environment.store),
         cluster: Arc::clone(&environment.cluster),
         clock: Arc::clone(&environment.clock),
@@ -54,16 +54,16 @@ pub(crate) async fn restore(
     restored.map_err(|_| OpenError::Corrupt(Corruption::Interrupted))?
 }
 
-struct Restorer {
+struct StateLoader {
     store: Arc<dyn Store>,
     cluster: Arc<dyn Cluster>,
     clock: Arc<dyn Clock>,
     options: BrokerOptions,
 }
 
-impl Restorer {
+impl StateLoader {
     /// Blocks on disk I/O.
-    fn restore(&self, data: &Path) -> Result<RestoredState, OpenError> {
+    fn restore(&self, data: &Path) -> Result<LoadedState, OpenError> {
         let metadata = MetadataDb::open(data, None)?;
         let read = |what| move |source| OpenError::Control { what, source };
         let owner = metadata.owner().map_err(read("reading the identity"))?;
@@ -103,7 +103,7 @@ impl Restorer {
             .is_copy_unchecked
             .store(is_copy, Ordering::SeqCst);
 
-        Ok(RestoredState {
+        Ok(LoadedState {
             metadata,
             registration,
             directory,

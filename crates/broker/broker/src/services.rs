@@ -18,11 +18,11 @@ use broker_nodes::watchdog::Watchdog;
 use broker_partitions::node::pauses::PauseMeter;
 use broker_partitions::node::{Environment, Node};
 use broker_partitions::revision::RevisionWatcher;
-use broker_partitions::tasks::Tasks;
+use broker_partitions::tasks::BackgroundTasks;
 use broker_publish::PublishService;
 use broker_publish::adoption::TopicAdopter;
 use broker_publish::switching::TopicSwitcher;
-use broker_read::{KeyIndexes, ReadService, SharedCalls};
+use broker_read::{KeyIndexes, ReadService, SharedLeaderCalls};
 use broker_remote::RpcClient;
 use broker_replication::Replication;
 use broker_schedule::Scheduler;
@@ -68,7 +68,7 @@ impl Services {
         data: &Path,
         environment: Environment,
         options: BrokerOptions,
-    ) -> Result<(Arc<Self>, Tasks), OpenError> {
+    ) -> Result<(Arc<Self>, BackgroundTasks), OpenError> {
         let restored = restore(data, &environment, &options).await?;
         let node = Node::new(
             environment,
@@ -115,7 +115,7 @@ impl Services {
         let read = Arc::new(ReadService {
             node: node.clone(),
             remote: remote.clone(),
-            calls: SharedCalls::new(remote.clone()),
+            calls: SharedLeaderCalls::new(remote.clone()),
             ahead: Arc::default(),
             members: ReadAllowance::default(),
             keys: KeyIndexes::default(),
@@ -222,14 +222,14 @@ impl Services {
             reconciler,
         });
 
-        let tasks = Tasks::default();
+        let tasks = BackgroundTasks::default();
         services.start_busy_tasks(&tasks);
         services.start_rare_tasks(&tasks, &switching);
         Ok((services, tasks))
     }
 
     /// Starts the tasks on hot paths: those that run for each record, or frequently for each partition.
-    fn start_busy_tasks(self: &Arc<Self>, tasks: &Tasks) {
+    fn start_busy_tasks(self: &Arc<Self>, tasks: &BackgroundTasks) {
         tasks.spawn(&self.node.pauses, PauseMeter::run);
         tasks.spawn_graceful(self, Self::expire_regularly);
         tasks.spawn_graceful(&self.topics, Topics::save_regularly);
@@ -252,7 +252,7 @@ impl Services {
     /// Starts the tasks that are not on hot paths. `#[inline]` moves their compilation to the calling crate, which is
     /// not optimised.
     #[inline]
-    fn start_rare_tasks(self: &Arc<Self>, tasks: &Tasks, switching: &Arc<TopicSwitcher>) {
+    fn start_rare_tasks(self: &Arc<Self>, tasks: &BackgroundTasks, switching: &Arc<TopicSwitcher>) {
         tasks.spawn(&self.remote, RpcClient::watch_suspects);
         tasks.spawn_graceful(&ChangeLog::new(self.node.cluster.clone()), ChangeLog::run);
         tasks.spawn(&self.watchdog, Watchdog::watch_clocks);

@@ -2,7 +2,7 @@
 
 use crate::Ranges;
 use crate::tables::grouped;
-use crate::tally::{Id, Receiver, Tally, add};
+use crate::tally::{Id, ReceiverTally, Tally, add};
 
 impl Tally {
     /// Returns one phrase for each kind of item that could not be checked, such as `2 of 3 receivers ended early …`.
@@ -35,7 +35,7 @@ impl Tally {
 
     /// Counts receivers that lack messages but have no `Stopped` event. They may merely have been lagging.
     fn unfinished_receivers(&self) -> u64 {
-        let is_unfinished = |(id, receiver): &(&Id, &Receiver)| {
+        let is_unfinished = |(id, receiver): &(&Id, &ReceiverTally)| {
             let mut senders = self.senders_in_topic_of(**id);
             receiver.stopped.is_none() && senders.any(|it| !self.has_received_all(receiver, it))
         };

@@ -4,11 +4,11 @@ use serde::Serialize;
 use sorted::SortedSet;
 
 use crate::Ranges;
-use crate::event::ReceiverDuty;
-use crate::tally::{Id, ReceivedFromSender, Receiver, Tally, add};
+use crate::event::DeliveryExpectation;
+use crate::tally::{DeliveryTally, Id, ReceiverTally, Tally, add};
 
 #[derive(Debug, Default, Serialize)]
-pub(crate) struct Delivery {
+pub(crate) struct DeliveryReport {
     pub sender: String,
     pub receiver: String,
     pub correct: bool,
@@ -36,7 +36,7 @@ pub(crate) struct MessageNumber {
 
 impl Tally {
     /// Returns a result for each sender and receiver pair with expected or received messages.
-    pub(crate) fn deliveries(&self) -> Vec<Delivery> {
+    pub(crate) fn deliveries(&self) -> Vec<DeliveryReport> {
         let mut deliveries = Vec::new();
         for (id, receiver) in &self.receivers {
             let by_sender = receiver.by_sender.keys().copied();
@@ -56,7 +56,7 @@ impl Tally {
     }
 
     /// Checks whether a receiver got every acknowledged message of a sender whose log is known.
-    pub(crate) fn has_received_all(&self, receiver: &Receiver, sender: Id) -> bool {
+    pub(crate) fn has_received_all(&self, receiver: &ReceiverTally, sender: Id) -> bool {
         let Some(sent) = self.senders.get(&sender) else {
             return false;
         };
@@ -67,21 +67,21 @@ impl Tally {
         })
     }
 
-    fn delivery(&self, sender: Id, id: Id, receiver: &Receiver) -> Delivery {
-        let nothing = ReceivedFromSender::default();
+    fn delivery(&self, sender: Id, id: Id, receiver: &ReceiverTally) -> DeliveryReport {
+        let nothing = DeliveryTally::default();
         let none = Ranges::default();
         let from_sender = receiver.by_sender.get(&sender).unwrap_or(&nothing);
         let sent = self.senders.get(&sender);
         let all_series = sent.map(|it| &it.series);
         let has_acknowledged = sent.is_some_and(|it| it.acknowledged > 0);
         let is_log_complete = self.runs.get(&sender.0).is_some_and(|run| run.has_ended);
-        let mut delivery = Delivery {
+        let mut delivery = DeliveryReport {
             sender: self.name(sender, "sender", ""),
             receiver: self.name(id, "receiver", &receiver.name),
             duplicated: from_sender.duplicated,
             reordered: from_sender.reordered,
             is_checked: has_acknowledged && self.has_received_all(receiver, sender),
-            ..Delivery::default()
+            ..DeliveryReport::default()
         };
         let partitions = all_series.into_iter().flat_map(|it| it.keys());
         for &partition in SortedSet::from_iter(partitions.chain(from_sender.numbers.keys())) {
@@ -98,7 +98,7 @@ impl Tally {
             delivery.is_checked |= expected_range.is_some();
             // Also expect every sequence number between two received ones. A receiver that read the topic from its
             // beginning must have every number from 0.
-            let beginning = (receiver.duty == ReceiverDuty::All).then_some(0..0);
+            let beginning = (receiver.duty == DeliveryExpectation::All).then_some(0..0);
             let spans = [expected_range, numbers.span(), beginning].into_iter();
             let Some(all) = spans
                 .flatten()
@@ -115,7 +115,7 @@ impl Tally {
         let is_in_order = from_sender.duplicated == 0 && from_sender.reordered == 0;
         delivery.correct = delivery.missing == 0
             && delivery.never_sent == 0
-            && (is_in_order || receiver.duty == ReceiverDuty::Group);
+            && (is_in_order || receiver.duty == DeliveryExpectation::Group);
         delivery
     }
 }

@@ -11,11 +11,11 @@ use serde::{Deserialize, Serialize};
 /// The format version that this release writes and reads.
 pub const FORMAT: u32 = 1;
 
-/// One log line. Each event belongs to the run of the preceding [`Start`].
+/// One log line. Each event belongs to the run of the preceding [`StartEvent`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Event {
-    Start(Start),
+    Start(StartEvent),
     Sender {
         sender: u32,
         /// The first node that the sender tries.
@@ -59,7 +59,7 @@ pub enum Event {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Start {
+pub struct StartEvent {
     pub format: u32,
     pub at: u64,
     pub run: u32,
@@ -78,13 +78,13 @@ pub struct Receiver {
     pub at: u64,
     pub receiver: u32,
     pub name: String,
-    pub duty: ReceiverDuty,
+    pub duty: DeliveryExpectation,
 }
 
 /// The messages that a receiver must get. All variants include the messages of its own run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum ReceiverDuty {
+pub enum DeliveryExpectation {
     /// Only the messages of the receiver's own run.
     Own,
     /// Like `Own`, but duplicated and reordered messages are allowed, because the receiver is a consumer group.

@@ -4,10 +4,10 @@ use serde::Serialize;
 use sorted::Order as _;
 
 use crate::Ranges;
-use crate::delivery::Delivery;
+use crate::delivery::DeliveryReport;
 use crate::event::UnexpectedMessages;
 use crate::latency::{LatencyHistogram, Percentiles};
-use crate::tally::{Id, Receiver, Sender, Tally};
+use crate::tally::{Id, ReceiverTally, SenderTally, Tally};
 use crate::timeline::Point;
 
 #[derive(Debug, Serialize)]
@@ -29,7 +29,7 @@ pub struct Report {
     pub(crate) faults: Vec<FaultRow>,
     pub(crate) senders: Vec<SenderRow>,
     pub(crate) receivers: Vec<ReceiverRow>,
-    pub(crate) deliveries: Vec<Delivery>,
+    pub(crate) deliveries: Vec<DeliveryReport>,
     pub(crate) problems: Vec<String>,
     pub(crate) unchecked: Vec<String>,
     pub(crate) strange: Vec<UnexpectedMessages>,
@@ -113,7 +113,8 @@ impl Tally {
         let millis = |time: u64| time.saturating_sub(began) / 1000;
         let senders = || self.senders.values();
         let receivers = || self.receivers.values();
-        let sum = |field: fn(&Sender) -> u64| senders().map(field).fold(0, u64::saturating_add);
+        let sum =
+            |field: fn(&SenderTally) -> u64| senders().map(field).fold(0, u64::saturating_add);
 
         let mut sending = Ranges::default();
         for active in senders().filter_map(|it| it.active.clone()) {
@@ -159,7 +160,7 @@ impl Tally {
         }
     }
 
-    fn verdict(&self, deliveries: &[Delivery], unchecked: &[String]) -> Verdict {
+    fn verdict(&self, deliveries: &[DeliveryReport], unchecked: &[String]) -> Verdict {
         let is_wrong = deliveries.iter().any(|it| !it.correct)
             || self.receivers.values().any(|it| it.corrupted > 0)
             || !self.problems.is_empty();
@@ -201,7 +202,7 @@ impl Tally {
         faults.iter().zip(next).map(row).collect()
     }
 
-    fn sender_row(&self, (&id, sender): (&Id, &Sender)) -> SenderRow {
+    fn sender_row(&self, (&id, sender): (&Id, &SenderTally)) -> SenderRow {
         SenderRow {
             name: self.name(id, "sender", ""),
             node: sender.node.clone(),
@@ -212,7 +213,7 @@ impl Tally {
         }
     }
 
-    fn receiver_row(&self, (&id, receiver): (&Id, &Receiver)) -> ReceiverRow {
+    fn receiver_row(&self, (&id, receiver): (&Id, &ReceiverTally)) -> ReceiverRow {
         let numbers = receiver
             .by_sender
             .values()

@@ -2,7 +2,7 @@
 
 use sorted::{Order as _, SortedMap};
 
-use crate::delivery::Delivery;
+use crate::delivery::DeliveryReport;
 use crate::latency::Percentiles;
 use crate::report::{Report, Verdict};
 use crate::timeline::Point;
@@ -31,7 +31,7 @@ impl Report {
 
     fn wrongs(&self) -> Vec<String> {
         let wrong = || self.deliveries.iter().filter(|it| !it.correct);
-        let sum = |of: fn(&Delivery) -> u64| wrong().map(of).fold(0, u64::saturating_add);
+        let sum = |of: fn(&DeliveryReport) -> u64| wrong().map(of).fold(0, u64::saturating_add);
         let corrupted = self.receivers.iter().map(|it| it.corrupted);
         let counts = [
             (sum(|it| it.missing), "missing"),

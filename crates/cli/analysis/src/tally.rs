@@ -5,7 +5,7 @@ use std::ops::Range;
 use sorted::SortedMap;
 
 use crate::event::{
-    AckEvent, Event, FORMAT, ReceiveEvent, ReceiverDuty, Start, UnexpectedMessages,
+    AckEvent, DeliveryExpectation, Event, FORMAT, ReceiveEvent, StartEvent, UnexpectedMessages,
 };
 use crate::latency::LatencyHistogram;
 use crate::timeline::Timeline;
@@ -27,8 +27,8 @@ pub struct Tally {
     log: String,
     current: Option<u32>,
     pub(crate) runs: SortedMap<u32, Run>,
-    pub(crate) senders: SortedMap<Id, Sender>,
-    pub(crate) receivers: SortedMap<Id, Receiver>,
+    pub(crate) senders: SortedMap<Id, SenderTally>,
+    pub(crate) receivers: SortedMap<Id, ReceiverTally>,
     pub(crate) timeline: Timeline,
     /// The times, in microseconds, at which some batch was in a wait for its acknowledgement of at least `OUTAGE_MIN`.
     pub(crate) outages: Ranges,
@@ -41,13 +41,13 @@ pub struct Tally {
 #[derive(Debug)]
 pub(crate) struct Run {
     pub log: String,
-    pub start: Start,
+    pub start: StartEvent,
     pub last: u64,
     pub has_ended: bool,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Sender {
+pub(crate) struct SenderTally {
     pub node: String,
     pub acknowledged: u64,
     pub unacknowledged: u64,
@@ -77,20 +77,20 @@ struct BatchSample {
 }
 
 #[derive(Debug)]
-pub(crate) struct Receiver {
+pub(crate) struct ReceiverTally {
     pub name: String,
-    pub duty: ReceiverDuty,
+    pub duty: DeliveryExpectation,
     began: u64,
     pub stopped: Option<u64>,
     pub corrupted: u64,
     pub foreign: u64,
     pub waits: LatencyHistogram,
-    pub by_sender: SortedMap<Id, ReceivedFromSender>,
+    pub by_sender: SortedMap<Id, DeliveryTally>,
 }
 
 /// The messages that one receiver got from one sender.
 #[derive(Debug, Default)]
-pub(crate) struct ReceivedFromSender {
+pub(crate) struct DeliveryTally {
     pub numbers: SortedMap<u32, Ranges>,
     /// One past the highest received sequence number, by the sender's partition and the log that was read.
     ///
@@ -120,7 +120,7 @@ impl Tally {
         Ok(())
     }
 
-    fn on_start(&mut self, start: &Start) -> Result<(), LogError> {
+    fn on_start(&mut self, start: &StartEvent) -> Result<(), LogError> {
         if start.format != FORMAT {
             return Err(LogError::Format(start.format));
         }
@@ -141,10 +141,10 @@ impl Tally {
     /// Accumulates an event. Returns its time if it counts towards the run's duration.
     fn sum_up(&mut self, run: u32, event: &Event) -> Option<u64> {
         match event {
-            Event::Start(Start { at, .. }) | Event::End { at } => return Some(*at),
+            Event::Start(StartEvent { at, .. }) | Event::End { at } => return Some(*at),
             Event::Sender { sender, node } => node.clone_into(&mut self.sender(run, *sender).node),
             Event::Receiver(it) => {
-                let receiver = Receiver::new(&it.name, it.duty, it.at);
+                let receiver = ReceiverTally::new(&it.name, it.duty, it.at);
                 self.receivers.entry((run, it.receiver)).or_insert(receiver);
             }
             Event::Acknowledged(batch) => {
@@ -252,18 +252,18 @@ impl Tally {
         }
     }
 
-    fn sender(&mut self, run: u32, number: u32) -> &mut Sender {
+    fn sender(&mut self, run: u32, number: u32) -> &mut SenderTally {
         self.senders.entry((run, number)).or_default()
     }
 
-    fn receiver(&mut self, run: u32, number: u32) -> &mut Receiver {
-        let unknown = || Receiver::new("", ReceiverDuty::Own, 0);
+    fn receiver(&mut self, run: u32, number: u32) -> &mut ReceiverTally {
+        let unknown = || ReceiverTally::new("", DeliveryExpectation::Own, 0);
         self.receivers.entry((run, number)).or_insert_with(unknown)
     }
 }
 
-impl Receiver {
-    fn new(name: &str, duty: ReceiverDuty, began: u64) -> Self {
+impl ReceiverTally {
+    fn new(name: &str, duty: DeliveryExpectation, began: u64) -> Self {
         Self {
             name: name.to_owned(),
             duty,
@@ -283,9 +283,9 @@ impl Receiver {
         let marks = series.marks.iter();
         let start = match self.duty {
             _ if is_own => return Some(0..series.end),
-            ReceiverDuty::Own | ReceiverDuty::Group => return None,
-            ReceiverDuty::All => 0,
-            ReceiverDuty::New => {
+            DeliveryExpectation::Own | DeliveryExpectation::Group => return None,
+            DeliveryExpectation::All => 0,
+            DeliveryExpectation::New => {
                 let mut marks = marks.clone();
                 let first = marks.find(|it| it.sent >= self.began.saturating_add(MARGIN))?;
                 first.numbers.start

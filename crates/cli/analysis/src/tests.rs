@@ -2,7 +2,8 @@ use expect_test::expect;
 use serde_json::{Value, json};
 
 use super::event::{
-    AckEvent, Event, FORMAT, ReceiveEvent, Receiver, ReceiverDuty, Start, UnexpectedMessages,
+    AckEvent, DeliveryExpectation, Event, FORMAT, ReceiveEvent, Receiver, StartEvent,
+    UnexpectedMessages,
 };
 use super::*;
 
@@ -10,7 +11,7 @@ const SECOND: u64 = 1_000_000;
 const T: u64 = 1_800_000_000 * SECOND;
 
 fn start(run: u32, topic: &str) -> Event {
-    Event::Start(Start {
+    Event::Start(StartEvent {
         node_names: std::collections::BTreeMap::new(),
         format: FORMAT,
         at: T,
@@ -21,7 +22,7 @@ fn start(run: u32, topic: &str) -> Event {
     })
 }
 
-fn receiver(duty: ReceiverDuty, second: u64) -> Event {
+fn receiver(duty: DeliveryExpectation, second: u64) -> Event {
     Event::Receiver(Receiver {
         at: T + second * SECOND,
         receiver: 0,
@@ -119,49 +120,49 @@ type ReceivedRanges = &'static [(u32, u64, u64)];
 #[test]
 fn each_kind_of_error_is_counted() {
     use Verdict::{Correct, Wrong};
-    let cases: [(ReceiverDuty, ReceivedRanges, _); 11] = [
+    let cases: [(DeliveryExpectation, ReceivedRanges, _); 11] = [
         (
-            ReceiverDuty::Own,
+            DeliveryExpectation::Own,
             &[(0, 0, 40), (0, 40, 100)],
             (Correct, [0, 0, 0]),
         ),
-        (ReceiverDuty::Own, &[], (Wrong, [100, 0, 0])),
-        (ReceiverDuty::Own, &[(0, 3, 100)], (Wrong, [3, 0, 0])),
-        (ReceiverDuty::Own, &[(0, 0, 99)], (Wrong, [1, 0, 0])),
+        (DeliveryExpectation::Own, &[], (Wrong, [100, 0, 0])),
+        (DeliveryExpectation::Own, &[(0, 3, 100)], (Wrong, [3, 0, 0])),
+        (DeliveryExpectation::Own, &[(0, 0, 99)], (Wrong, [1, 0, 0])),
         (
-            ReceiverDuty::Own,
+            DeliveryExpectation::Own,
             &[(0, 0, 40), (0, 42, 100)],
             (Wrong, [2, 0, 0]),
         ),
         (
-            ReceiverDuty::Own,
+            DeliveryExpectation::Own,
             &[(0, 0, 40), (0, 35, 100)],
             (Wrong, [0, 5, 0]),
         ),
         (
-            ReceiverDuty::Own,
+            DeliveryExpectation::Own,
             &[(0, 10, 100), (0, 0, 12)],
             (Wrong, [0, 2, 10]),
         ),
         // Message 120 was never sent, which is wrong, but 100 to 119 do not count as missing.
         (
-            ReceiverDuty::Own,
+            DeliveryExpectation::Own,
             &[(0, 0, 100), (0, 120, 121)],
             (Wrong, [0, 0, 0]),
         ),
         // Order is not guaranteed across the origin logs of a gossip topic.
         (
-            ReceiverDuty::Own,
+            DeliveryExpectation::Own,
             &[(1, 50, 100), (0, 0, 50)],
             (Correct, [0, 0, 0]),
         ),
         (
-            ReceiverDuty::Group,
+            DeliveryExpectation::Group,
             &[(0, 0, 40), (0, 35, 100)],
             (Correct, [0, 5, 0]),
         ),
         (
-            ReceiverDuty::Group,
+            DeliveryExpectation::Group,
             &[(0, 0, 40), (0, 41, 100)],
             (Wrong, [1, 0, 0]),
         ),
@@ -176,71 +177,23 @@ fn each_kind_of_error_is_counted() {
 
 #[test]
 fn a_receiver_of_another_run_must_get_messages_sent_while_it_read() {
+    use DeliveryExpectation::{All, New};
     use Verdict::{Correct, Partial, Unchecked, Wrong};
     // Topic, duty, start second, stop second, received ranges, expected result.
     let cases: [(_, _, _, _, ReceivedRanges, _); 11] = [
-        (
-            "t",
-            ReceiverDuty::New,
-            3,
-            Some(8),
-            &[(0, 30, 80)],
-            (Partial, 0),
-        ),
-        (
-            "t",
-            ReceiverDuty::New,
-            3,
-            Some(8),
-            &[(0, 45, 60)],
-            (Wrong, 15),
-        ),
-        (
-            "t",
-            ReceiverDuty::All,
-            3,
-            Some(20),
-            &[(0, 30, 100)],
-            (Wrong, 30),
-        ),
-        ("t", ReceiverDuty::All, 30, Some(31), &[], (Wrong, 100)),
-        ("t", ReceiverDuty::New, 30, Some(31), &[], (Unchecked, 0)),
-        ("other", ReceiverDuty::All, 0, Some(20), &[], (Unchecked, 0)),
-        (
-            "t",
-            ReceiverDuty::All,
-            9,
-            Some(10),
-            &[(0, 0, 80)],
-            (Wrong, 20),
-        ),
+        ("t", New, 3, Some(8), &[(0, 30, 80)], (Partial, 0)),
+        ("t", New, 3, Some(8), &[(0, 45, 60)], (Wrong, 15)),
+        ("t", All, 3, Some(20), &[(0, 30, 100)], (Wrong, 30)),
+        ("t", All, 30, Some(31), &[], (Wrong, 100)),
+        ("t", New, 30, Some(31), &[], (Unchecked, 0)),
+        ("other", All, 0, Some(20), &[], (Unchecked, 0)),
+        ("t", All, 9, Some(10), &[(0, 0, 80)], (Wrong, 20)),
         // The receiver ran too briefly for any message to be expected.
-        (
-            "t",
-            ReceiverDuty::New,
-            9,
-            Some(10),
-            &[(0, 0, 100)],
-            (Correct, 0),
-        ),
-        ("t", ReceiverDuty::All, 0, Some(0), &[(0, 5, 9)], (Wrong, 5)),
+        ("t", New, 9, Some(10), &[(0, 0, 100)], (Correct, 0)),
+        ("t", All, 0, Some(0), &[(0, 5, 9)], (Wrong, 5)),
         // The receiver was killed and may have been lagging.
-        (
-            "t",
-            ReceiverDuty::All,
-            0,
-            None,
-            &[(0, 0, 20)],
-            (Unchecked, 0),
-        ),
-        (
-            "t",
-            ReceiverDuty::All,
-            0,
-            None,
-            &[(0, 0, 20), (0, 21, 30)],
-            (Wrong, 1),
-        ),
+        ("t", All, 0, None, &[(0, 0, 20)], (Unchecked, 0)),
+        ("t", All, 0, None, &[(0, 0, 20), (0, 21, 30)], (Wrong, 1)),
     ];
     for (topic, duty, began, end, came, expected) in cases {
         let mut log = vec![start(2, topic), receiver(duty, began)];
@@ -256,7 +209,7 @@ fn a_receiver_of_another_run_must_get_messages_sent_while_it_read() {
 /// Returns the log of a receiver that reads the whole topic.
 fn reading(run: u32, came: ReceivedRanges, end: Option<u64>) -> Vec<Event> {
     let events = came.iter().map(received).chain(end.map(stopped));
-    let beginning = [start(run, "t"), receiver(ReceiverDuty::All, 0)];
+    let beginning = [start(run, "t"), receiver(DeliveryExpectation::All, 0)];
     beginning.into_iter().chain(events).collect()
 }
 
@@ -409,7 +362,7 @@ fn no_text_of_a_log_becomes_markup() {
     };
     let mut log = sending();
     log.extend([
-        receiver(ReceiverDuty::Own, 0),
+        receiver(DeliveryExpectation::Own, 0),
         Event::Sender {
             sender: 0,
             node: "as usual".to_owned(),

@@ -13,11 +13,11 @@ const STEPS_MAX: u64 = 240;
 #[derive(Debug)]
 pub(crate) struct Timeline {
     step: u64,
-    steps: SortedMap<u64, Step>,
+    steps: SortedMap<u64, Bucket>,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Step {
+pub(crate) struct Bucket {
     pub acknowledged: FlowStats,
     pub delivered: FlowStats,
 }
@@ -49,7 +49,7 @@ impl Default for Timeline {
 }
 
 impl Timeline {
-    pub(crate) fn at(&mut self, time: u64) -> &mut Step {
+    pub(crate) fn at(&mut self, time: u64) -> &mut Bucket {
         self.steps.entry(time / self.step).or_default();
         while self
             .span()
@@ -66,7 +66,7 @@ impl Timeline {
 
     /// Returns one point per bucket. The first and last buckets are clipped to `began` and `ended`.
     pub(crate) fn points(&self, began: u64, ended: u64, receivers: usize) -> Vec<Point> {
-        let nothing = Step::default();
+        let nothing = Bucket::default();
         let span = self.span();
         let point = |number: u64| {
             let step = self.steps.get(&number).unwrap_or(&nothing);

@@ -28,7 +28,7 @@ use terminal::text::{counted, joined};
 use tokio::sync::Semaphore;
 use user_input::settings::Settings;
 
-use self::groups::Relocation;
+use self::groups::LinkMapping;
 use self::select::SelectedTopic;
 use crate::{fail_for, in_topic};
 
@@ -289,7 +289,7 @@ impl Run {
         let topics: Vec<_> = copies.buffer_unordered(AT_ONCE).try_collect().await?;
 
         let is_same_cluster = manifest.cluster.lineage(cluster.id) != ClusterLineage::Unrelated;
-        let relocation = Relocation::new(&topics, is_same_cluster);
+        let relocation = LinkMapping::new(&topics, is_same_cluster);
         let mut groups = Vec::from_iter(topics.iter().flat_map(|it| relocation.groups_of(it)));
         let names = Vec::from_iter(topics.iter().map(|it| &it.selected.name));
         groups.extend(manifest.queues.iter().filter_map(|it| {

@@ -39,12 +39,12 @@ struct FleetFile {
     ssh_options: Vec<String>,
     dir: Option<String>,
     env: BTreeMap<String, EnvValue>,
-    hosts: BTreeMap<String, Entry>,
+    hosts: BTreeMap<String, HostEntry>,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
-struct Entry {
+struct HostEntry {
     ssh: Option<String>,
     ssh_options: Vec<String>,
     dir: Option<String>,
@@ -94,11 +94,11 @@ fn parse(text: &str) -> Result<(FleetFile, Option<String>), String> {
 
 fn of_peers(peers: &PeersFile) -> FleetFile {
     let entries = peers.entries().map(|(name, address)| {
-        let entry = Entry {
+        let entry = HostEntry {
             ssh: Some(address.host().to_owned()),
             address: Some(address.clone()),
             id: peers.node(name).map(|(id, _)| id),
-            ..Entry::default()
+            ..HostEntry::default()
         };
         (name.to_owned(), entry)
     });
@@ -109,7 +109,7 @@ fn of_peers(peers: &PeersFile) -> FleetFile {
 }
 
 impl FleetFile {
-    fn host(&self, name: &str, entry: &Entry, args: &FleetArgs) -> Host {
+    fn host(&self, name: &str, entry: &HostEntry, args: &FleetArgs) -> Host {
         let filled = |text: &String| text.replace("{name}", name);
         let dir = args
             .dir

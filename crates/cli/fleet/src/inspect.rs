@@ -15,7 +15,7 @@ use terminal::text::quoted;
 use crate::args::LogsArgs;
 use crate::file::{Host, names};
 use crate::session::Session;
-use crate::ssh::{self, Event, Stream};
+use crate::ssh::{self, Event, OutputStream};
 use crate::step::Step;
 use crate::step_result::check_results;
 
@@ -120,10 +120,10 @@ fn show(session: &mut Session<'_>, step: &Step, is_live: bool) -> Outcome {
 
     let results = ssh::run_step(&hosts, step, session.parallelism, |event| {
         match event {
-            Event::Line(host, Stream::Out, line) if is_live && !is_json => {
+            Event::Line(host, OutputStream::Out, line) if is_live && !is_json => {
                 print(session, host, &take(line))?;
             }
-            Event::Line(host, Stream::Err, line) if !is_json => {
+            Event::Line(host, OutputStream::Err, line) if !is_json => {
                 let label = session.label(host);
                 let line = take(line);
                 note(&(label + String::from_utf8_lossy(&line).trim_end()));
@@ -170,7 +170,7 @@ fn save(session: &mut Session<'_>, step: &Step, dir: &Path) -> Outcome {
     let mut files = BTreeMap::<String, BufWriter<File>>::new();
 
     let results = ssh::run_step(&hosts, step, session.parallelism, |event| match event {
-        Event::Line(host, Stream::Out, line) => {
+        Event::Line(host, OutputStream::Out, line) => {
             let file = match files.entry(host.name.clone()) {
                 Entry::Occupied(open) => open.into_mut(),
                 Entry::Vacant(new) => {
@@ -180,7 +180,7 @@ fn save(session: &mut Session<'_>, step: &Step, dir: &Path) -> Outcome {
             };
             file.write_all(&take(line)).while_doing(doing(host))
         }
-        Event::Line(_, Stream::Err, _) => Ok(()),
+        Event::Line(_, OutputStream::Err, _) => Ok(()),
         Event::Ended(result) => {
             let host = result.host;
             let saved = files.remove(&host.name).map(|mut file| file.flush());

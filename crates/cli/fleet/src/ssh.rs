@@ -16,7 +16,7 @@ use crate::step::Step;
 use crate::step_result::StepResult;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Stream {
+pub(crate) enum OutputStream {
     Out,
     Err,
 }
@@ -24,13 +24,13 @@ pub(crate) enum Stream {
 #[derive(Debug)]
 pub(crate) enum Event<'a> {
     /// An output line, with its newline. The `observe` callback may clear it to keep it out of the host's result.
-    Line(&'a Host, Stream, &'a mut Vec<u8>),
+    Line(&'a Host, OutputStream, &'a mut Vec<u8>),
     /// The step has ended on a host. This is the last event of that host.
     Ended(&'a StepResult<'a>),
 }
 
 enum Message {
-    Line(Stream, Vec<u8>),
+    Line(OutputStream, Vec<u8>),
     Ended(StepEnd),
 }
 

@@ -3,7 +3,7 @@
 use terminal::exit::{Exit, Failure, Outcome};
 
 use crate::file::{Host, names};
-use crate::ssh::Stream;
+use crate::ssh::OutputStream;
 
 /// A pseudo exit code for a step that never started.
 pub(crate) const UNREACHABLE: i32 = -1;
@@ -28,10 +28,10 @@ impl<'a> StepResult<'a> {
         }
     }
 
-    pub(crate) fn append(&mut self, stream: Stream, line: &[u8]) {
+    pub(crate) fn append(&mut self, stream: OutputStream, line: &[u8]) {
         let text = match stream {
-            Stream::Out => &mut self.out,
-            Stream::Err => &mut self.err,
+            OutputStream::Out => &mut self.out,
+            OutputStream::Err => &mut self.err,
         };
         if text.len() < KEPT_BYTES_MAX {
             text.push_str(&String::from_utf8_lossy(line));

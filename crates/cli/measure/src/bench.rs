@@ -34,7 +34,7 @@ use terminal::stop::StopSignal;
 use terminal::units::{Size, Span};
 use user_input::settings::Settings;
 
-use self::machine::Limits;
+use self::machine::HardwareLimits;
 use self::report::Report;
 use self::scratch::ScratchDirectory;
 
@@ -98,7 +98,7 @@ enum Benchmark {
 #[derive(Debug)]
 struct Session {
     dir: PathBuf,
-    limits: Limits,
+    limits: HardwareLimits,
     report: Report,
     /// The `--server` argument, for benchmarks that can target an existing server.
     server: Option<ServerUrl>,

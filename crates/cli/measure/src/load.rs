@@ -23,11 +23,11 @@ use terminal::output::note_producer;
 use terminal::stop::StopSignal;
 use tokio::time::Instant;
 use traffic::load::{LoadRun, Receiver};
-use traffic::log::Log;
+use traffic::log::EventLog;
 use traffic::message::MessageTemplate;
 use traffic::nodes::{self, Node};
 use traffic::progress::ProgressDisplay;
-use traffic::{Traffic, random, sender};
+use traffic::{TrafficSettings, random, sender};
 use user_input::settings::{Settings, with_client};
 
 pub use self::options::LoadArgs;
@@ -50,7 +50,7 @@ pub fn run(args: LoadArgs, settings: &Settings) -> Outcome {
 
 async fn load(args: LoadArgs, mut context: Context) -> Outcome {
     let routes = Routes::find(&context.client, &args).await?;
-    let log = Log::create(args.log.as_deref())?;
+    let log = EventLog::create(args.log.as_deref())?;
     let run = begin(&args, log, &context.client, &routes).await?;
 
     let mut stop = StopSignal::new()?;
@@ -118,7 +118,12 @@ async fn spread(client: &Client, no_spread: bool) -> Outcome<Vec<Node>> {
     }
 }
 
-async fn begin(args: &LoadArgs, log: Log, client: &Client, routes: &Routes) -> Outcome<LoadRun> {
+async fn begin(
+    args: &LoadArgs,
+    log: EventLog,
+    client: &Client,
+    routes: &Routes,
+) -> Outcome<LoadRun> {
     let retry = Retry {
         time: CREATE_TIMEOUT,
         is_explicit: false,
@@ -133,7 +138,7 @@ async fn begin(args: &LoadArgs, log: Log, client: &Client, routes: &Routes) -> O
     shape.key.clone_from(&args.key);
     shape.text = args.message.clone().unwrap_or_default();
     let duration = args.duration.map(|span| span.0);
-    let mut traffic = Traffic::new(args.topic.clone(), shape, args.interval(), duration);
+    let mut traffic = TrafficSettings::new(args.topic.clone(), shape, args.interval(), duration);
     traffic.acks.clone_from(&args.acks);
 
     let mut tally = Tally::default();

@@ -108,11 +108,11 @@ struct Report {
     nodes: u32,
     alive: u64,
     seed: u64,
-    messages: Vec<Message>,
+    messages: Vec<BroadcastReport>,
 }
 
 #[derive(Debug, Serialize)]
-struct Message {
+struct BroadcastReport {
     from: u32,
     /// Number of other live nodes that received the message.
     reached: u64,
@@ -161,7 +161,7 @@ pub fn run(args: &SimulateArgs, settings: &Settings) -> Outcome {
             std::fs::write(path, drawn).while_doing(&what)?;
         }
 
-        let message = Message::new(from, &spreading);
+        let message = BroadcastReport::new(from, &spreading);
         bar.set_message(format!("{} ms to all nodes", message.last_ms));
         bar.inc(1);
         report.messages.push(message);
@@ -237,7 +237,7 @@ impl SimulateArgs {
     }
 }
 
-impl Message {
+impl BroadcastReport {
     fn new(from: Peer, spreading: &SpreadMeasurements) -> Self {
         Self {
             from: from.0,

@@ -16,7 +16,7 @@ mod topic;
 use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
-use analysis::event::{Event, Receiver, ReceiverDuty};
+use analysis::event::{DeliveryExpectation, Event, Receiver};
 use futures_util::future::{try_join, try_join_all};
 use http_api::TopicAnswer;
 use terminal::context::Context;
@@ -25,7 +25,7 @@ use terminal::output::note;
 use terminal::stop::StopSignal;
 use terminal::text::counted;
 use tokio::time::Instant;
-use traffic::log::Log;
+use traffic::log::EventLog;
 use traffic::message::{MessageTemplate, checked_size};
 use traffic::nodes::{self, Node};
 use traffic::progress::ProgressDisplay;
@@ -33,7 +33,7 @@ use traffic::verify::check::ReadChecker;
 use traffic::verify::findings::ReaderKind;
 use traffic::verify::run::Run;
 use traffic::verify::{queue, reader};
-use traffic::{Traffic, random, sender};
+use traffic::{TrafficSettings, random, sender};
 use user_input::settings::{Settings, with_client};
 
 use self::faults::Plan;
@@ -62,7 +62,7 @@ pub(crate) fn any_seed() -> u64 {
 
 async fn verify(args: VerifyArgs, plan: Option<Plan>, mut context: Context) -> Outcome {
     let nodes = nodes::find(&context.client).await?;
-    let log = Log::create(args.log.as_deref())?;
+    let log = EventLog::create(args.log.as_deref())?;
     context.client.keep_refreshing_servers();
 
     let topic = topic::create(args.topic_name(), &args, &nodes, &context).await?;
@@ -116,7 +116,7 @@ async fn clean_up(args: &VerifyArgs, name: &str, is_kept: bool, context: &Contex
     }
 }
 
-fn begin(args: &VerifyArgs, topic: &TopicAnswer, nodes: &[Node], log: Log) -> Outcome<Run> {
+fn begin(args: &VerifyArgs, topic: &TopicAnswer, nodes: &[Node], log: EventLog) -> Outcome<Run> {
     let size = checked_size(args.size, "")?;
     let mut shape = MessageTemplate::new(random(), args.partitions_to_choose(), size);
     shape.has_unkeyed_writers = args.queue;
@@ -125,7 +125,7 @@ fn begin(args: &VerifyArgs, topic: &TopicAnswer, nodes: &[Node], log: Log) -> Ou
         |why| Failure::failed(format!("the server returned an invalid topic name: {why}"));
     let name = topic.name.parse().map_err(invalid)?;
     let run = Run {
-        traffic: Traffic::new(name, shape, interval, Some(args.duration.0)),
+        traffic: TrafficSettings::new(name, shape, interval, Some(args.duration.0)),
         is_gossiped: args.is_gossiped(),
         log: RefCell::new(log),
         receivers: Cell::new(0),
@@ -277,8 +277,8 @@ fn checks(
             receiver: check.receiver,
             name,
             duty: match reading {
-                ReaderKind::Group => ReceiverDuty::Group,
-                ReaderKind::Live | ReaderKind::AtEnd => ReceiverDuty::Own,
+                ReaderKind::Group => DeliveryExpectation::Group,
+                ReaderKind::Live | ReaderKind::AtEnd => DeliveryExpectation::Own,
             },
         }));
         RefCell::new(if run.is_gossiped {

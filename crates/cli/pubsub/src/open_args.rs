@@ -15,11 +15,11 @@ pub(crate) struct OpenArgs {
     /// Action for a message that is not sealed, sealed for other keys, or changed [default: fail;
     /// with --failed-topic it goes there].
     #[arg(long, env = "HARK_UNOPENED", value_name = "ACTION", requires = "open")]
-    unopened: Option<Unopened>,
+    unopened: Option<UnopenedArg>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, ValueEnum)]
-enum Unopened {
+enum UnopenedArg {
     /// Exit before it; a group receives it again
     #[default]
     Fail,
@@ -35,15 +35,15 @@ enum Unopened {
 impl OpenArgs {
     /// Sends messages that cannot be opened to the failed topic, unless `--unopened` is given.
     pub(crate) fn set_aside_by_default(&mut self) {
-        self.unopened.get_or_insert(Unopened::SetAside);
+        self.unopened.get_or_insert(UnopenedArg::SetAside);
     }
 
     pub(crate) fn load_keys(&self) -> Outcome<Option<OpeningKeys>> {
         let policy = match self.unopened.unwrap_or_default() {
-            Unopened::Fail => UnopenedPolicy::Fail,
-            Unopened::Skip => UnopenedPolicy::Skip,
-            Unopened::Show => UnopenedPolicy::Show,
-            Unopened::SetAside => UnopenedPolicy::SetAside,
+            UnopenedArg::Fail => UnopenedPolicy::Fail,
+            UnopenedArg::Skip => UnopenedPolicy::Skip,
+            UnopenedArg::Show => UnopenedPolicy::Show,
+            UnopenedArg::SetAside => UnopenedPolicy::SetAside,
         };
         OpeningKeys::new(&self.open, policy)
     }

@@ -57,9 +57,9 @@ use self::args::{Order, Until, absolute_start, is_relative};
 use self::denied::Bookmark;
 use self::exec::JobSlots;
 pub use self::idle::OversubscribedTopic;
-use self::missing_topic::MissingTopic;
+use self::missing_topic::MissingTopicState;
 pub(crate) use self::per_topic::names_once as topic_names;
-use self::retry::{Retry, initial_backoff};
+use self::retry::{RetryState, initial_backoff};
 use self::stdout::StdoutWriter;
 use self::stop::{StopEvents, StopReason};
 use self::topic_reader::{TopicReader, TopicSource};
@@ -194,7 +194,7 @@ impl Subscription {
         let mut out = Out::new(Format::Table)?;
         out.keep();
 
-        let mut retry = Retry::new(args.retry_for, Rc::clone(&self.retrying_topics));
+        let mut retry = RetryState::new(args.retry_for, Rc::clone(&self.retrying_topics));
         if args.only_topic().is_none() {
             retry.expect_server();
         }
@@ -228,7 +228,7 @@ impl Subscription {
                 TopicSource::Alone | TopicSource::Combined => UnavailableTopics::default(),
                 _ => UnavailableTopics::of(topic.as_str()),
             },
-            missing_topic: MissingTopic::default(),
+            missing_topic: MissingTopicState::default(),
             backlogs: Arc::clone(&self.backlogs),
             survey: None,
             topic,

@@ -11,7 +11,7 @@ use terminal::output::{Format, Out, note};
 use crate::exit_code::failure;
 use crate::invitation::{self, PendingInvitation};
 use crate::plan::{KeyVariables, plan};
-use crate::{ProcessPorts, ServeOptions, logging};
+use crate::{ListeningPorts, ServeOptions, logging};
 
 /// Checks the settings, the data directory, the cluster's keys and the addresses. `running` is the process id of the
 /// node that is to be replaced.
@@ -33,7 +33,7 @@ pub(crate) async fn check(given: &ServeOptions, running: Option<u32>, format: Fo
     check_writable(&plan.data, &plan.data)?;
     check_writable(&plan.data, &plan.data.join(logging::DIRECTORY))?;
 
-    let ports = running.map(ProcessPorts::of);
+    let ports = running.map(ListeningPorts::of);
     // If the process cannot be inspected, assume that it owns any port that is in use.
     let has_port = |port| match &ports {
         Some(Ok(ports)) => ports.has_port(port),

@@ -23,6 +23,6 @@ mod supervisor;
 pub use data_directory::{lock_directory, standalone_broker};
 pub use options::{EngineArg, ServeOptions};
 pub use plan::storage_keys;
-pub use process::ProcessPorts;
+pub use process::ListeningPorts;
 pub use serve::serve;
-pub use sources::Sources;
+pub use sources::SettingSources;

@@ -16,7 +16,7 @@ use terminal::list::{self, List};
 use terminal::units::{Retention, Size, Span};
 use user_input::mode::ModeArg;
 
-use crate::Sources;
+use crate::SettingSources;
 use crate::port_options::{self, PortArg};
 use crate::shorthands::HostAndPort;
 
@@ -282,7 +282,7 @@ pub struct ServeOptions {
     pub is_invited_to_cluster: bool,
     #[arg(skip)]
     #[serde(skip)]
-    pub sources: Sources,
+    pub sources: SettingSources,
 }
 
 /// The value of `--store`.

@@ -11,14 +11,14 @@ const LISTENING: &str = "0A";
 const UNCONNECTED: &str = "07";
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ProcessPorts {
+pub struct ListeningPorts {
     /// The addresses for clients, in the order of their file descriptors: usually the client port, then the extra ports.
     /// Empty early during startup.
     pub clients: Vec<SocketAddr>,
     pub peer: SocketAddr,
 }
 
-impl ProcessPorts {
+impl ListeningPorts {
     /// Reads the ports of a running node, whichever version of Hark it runs. Fails if the process does not exist,
     /// cannot be inspected by this user, or has no peer port.
     pub fn of(pid: u32) -> io::Result<Self> {

@@ -16,7 +16,7 @@ use crate::data_directory::{create_directory, mention_other_directory};
 use crate::exit_code::with_export;
 use crate::plan::{KeyVariables, plan};
 use crate::supervisor::supervise;
-use crate::{ServeOptions, Sources, invitation, logging};
+use crate::{ServeOptions, SettingSources, invitation, logging};
 
 /// The log target of this file, chosen so that `--log-level node=…` selects its lines too.
 const TARGET: &str = "node::serve";
@@ -41,7 +41,7 @@ pub fn serve(mut given: ServeOptions, format: Format) -> Outcome {
         .and_then(|()| run(&given, format))
         .map_err(|failure| {
             let all = given.clone().with_invitation();
-            Sources::of(all.as_ref().unwrap_or(&given)).explain(failure)
+            SettingSources::of(all.as_ref().unwrap_or(&given)).explain(failure)
         })
 }
 

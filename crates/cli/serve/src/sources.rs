@@ -15,7 +15,7 @@ use crate::ServeOptions;
 /// The places where settings were given: the command line, the environment, or a settings file. A setting is named by
 /// its long option without the dashes.
 #[derive(Debug, Clone, Default)]
-pub struct Sources {
+pub struct SettingSources {
     typed: Vec<String>,
     variables: Vec<String>,
     /// Each settings file with the keys that it sets, in order of precedence.
@@ -24,7 +24,7 @@ pub struct Sources {
     paths: Vec<(&'static str, PathBuf)>,
 }
 
-impl Sources {
+impl SettingSources {
     /// Reads the command line and the environment of `hark serve`.
     pub fn of_arguments(matches: &ArgMatches) -> Self {
         let is_typed = |id: &&str| matches.value_source(id) == Some(ValueSource::CommandLine);
@@ -133,7 +133,7 @@ mod tests {
     #[test]
     fn only_mentioned_settings_that_were_not_typed_are_explained() {
         let strings = |text: &str| text.split(' ').map(str::to_owned).collect();
-        let sources = Sources {
+        let sources = SettingSources {
             typed: strings("rack"),
             variables: strings("HARK_HTTP HARK_RACK"),
             files: vec![("h.toml".into(), strings("http data tls-key"))],

@@ -20,7 +20,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
 
-use analysis::event::{Event, FORMAT, Start};
+use analysis::event::{Event, FORMAT, StartEvent};
 use hark_client::producer::Acks;
 use model::{Entropy as _, TopicName};
 use system::OsEntropy;
@@ -35,7 +35,7 @@ pub const SENDERS_MAX: u32 = 1_000;
 const DURATION_MAX: Duration = Duration::from_secs(10 * 365 * 86_400);
 
 #[derive(Debug)]
-pub struct Traffic {
+pub struct TrafficSettings {
     pub topic: TopicName,
     pub shape: Rc<MessageTemplate>,
     pub acks: Option<Acks>,
@@ -51,7 +51,7 @@ pub struct Traffic {
     pub written_at: Cell<Option<Instant>>,
 }
 
-impl Traffic {
+impl TrafficSettings {
     pub fn new(
         topic: TopicName,
         shape: MessageTemplate,
@@ -84,7 +84,7 @@ impl Traffic {
     }
 
     pub fn start(&self, command: &str, setup: String, nodes: &[nodes::Node]) -> Event {
-        Event::Start(Start {
+        Event::Start(StartEvent {
             format: FORMAT,
             at: self.began_at,
             run: self.shape.run,

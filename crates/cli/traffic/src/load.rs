@@ -10,8 +10,8 @@ use analysis::event::Event;
 use sorted::SortedMap;
 
 pub use self::receiver::Receiver;
-use crate::Traffic;
-use crate::log::Log;
+use crate::TrafficSettings;
+use crate::log::EventLog;
 use crate::message::Series;
 
 #[derive(Debug)]
@@ -22,8 +22,8 @@ pub struct LoadRun {
     pub duration: Option<Duration>,
     /// True if the receivers start at the end of the topic. They then see only new messages, and can measure latencies.
     pub is_live: bool,
-    pub traffic: Traffic,
-    pub log: RefCell<Log>,
+    pub traffic: TrafficSettings,
+    pub log: RefCell<EventLog>,
     pub tally: RefCell<Tally>,
     /// One past the last acknowledged sequence number, for each sender and partition.
     pub ends: RefCell<SortedMap<Series, u64>>,

@@ -10,9 +10,9 @@ use terminal::output::note;
 
 /// An event log that discards events if there is no file. A write error does not stop the run.
 #[derive(Debug, Default)]
-pub struct Log(Option<(PathBuf, io::Result<BufWriter<File>>)>);
+pub struct EventLog(Option<(PathBuf, io::Result<BufWriter<File>>)>);
 
-impl Log {
+impl EventLog {
     pub fn create(path: Option<&Path>) -> Outcome<Self> {
         let Some(path) = path else {
             return Ok(Self(None));

@@ -15,7 +15,7 @@ use terminal::output::note_producer;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::Traffic;
+use super::TrafficSettings;
 use super::message::{Message, Series};
 use super::nodes::{self, Node};
 
@@ -34,7 +34,7 @@ const DRAIN: Duration = Duration::from_secs(60);
 const LAST_ANSWERS: Duration = Duration::from_secs(2);
 
 struct Sender<'a> {
-    run: &'a Traffic,
+    run: &'a TrafficSettings,
     id: u32,
     share: u64,
     emit: &'a dyn Fn(&Event),
@@ -60,7 +60,7 @@ type Delivery = (ClosedBatch, u64, Result<BatchReceipt, DeliveryError>);
 /// Sends messages until it has sent `share` of them or the run ends, then waits for outstanding acknowledgements. The
 /// sender's `id` selects its first node, round-robin.
 pub fn send<'a>(
-    run: &'a Traffic,
+    run: &'a TrafficSettings,
     id: u32,
     share: u64,
     nodes: &'a [Node],

@@ -15,8 +15,8 @@ use serde::Deserialize;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::note;
 
-pub use self::origin::Origins;
-use self::origin::{Method, Origin};
+pub use self::origin::SettingOrigins;
+use self::origin::{Method, SettingOrigin};
 pub use self::secret::{new_password, read_secret, warn_of_white_space};
 use crate::prompt::prompt_password;
 
@@ -49,11 +49,11 @@ pub struct AccessOptions {
     /// The source of each option, which decides precedence.
     #[arg(skip)]
     #[serde(skip)]
-    pub origins: Origins,
+    pub origins: SettingOrigins,
 }
 
 #[derive(Default)]
-struct Variables {
+struct EnvCredentials {
     token: Option<SecretText>,
     password: Option<SecretText>,
 }
@@ -93,7 +93,7 @@ impl AccessOptions {
             key: self.client_key.as_ref().unwrap_or(certificate).clone(),
         });
 
-        let variables = Variables {
+        let variables = EnvCredentials {
             token: variable(TOKEN_VARIABLE)?,
             password: variable(PASSWORD_VARIABLE)?,
         };
@@ -128,20 +128,21 @@ impl AccessOptions {
     ///
     /// A password login needs two settings, the user and the password, and has the higher of their origins. A client
     /// certificate never overrides a token or password, because it may be meant for a proxy.
-    fn choose(&self, variables: &Variables) -> Option<(Origin, Method)> {
-        let Origins {
+    fn choose(&self, variables: &EnvCredentials) -> Option<(SettingOrigin, Method)> {
+        let SettingOrigins {
             user,
             password_file,
             token_file,
             ..
         } = self.origins;
-        let in_environment = |it: &Option<SecretText>| it.as_ref().map(|_| Origin::Environment);
+        let in_environment =
+            |it: &Option<SecretText>| it.as_ref().map(|_| SettingOrigin::Environment);
 
         let password = self.user_password_file.as_ref().map(|_| password_file);
         let password = password.max(in_environment(&variables.password));
         let with_user = match self.user {
             Some(_) => password.max(Some(user)),
-            None => password.filter(|it| *it == Origin::CommandLine),
+            None => password.filter(|it| *it == SettingOrigin::CommandLine),
         };
 
         let offered = [
@@ -177,7 +178,7 @@ impl AccessOptions {
         &self,
         variable: Option<SecretText>,
     ) -> Outcome<(Option<Login>, Option<SecretFile>)> {
-        let is_overridden = variable.is_some() && self.origins.password_file == Origin::File;
+        let is_overridden = variable.is_some() && self.origins.password_file == SettingOrigin::File;
         let file = self.user_password_file.clone().filter(|_| !is_overridden);
         let why = match (self.user.clone(), file, variable) {
             (None, ..) => {
@@ -250,13 +251,13 @@ mod tests {
 
     #[test]
     fn credentials_from_the_source_with_higher_precedence_are_chosen() {
-        use {Method::*, Origin::*};
+        use {Method::*, SettingOrigin::*};
         let origins = [File, Environment, CommandLine];
         let sources = [Password, TokenFile].map(|it| origins.map(|at| (at, it)));
         let sources = [sources.as_flattened(), &[(Environment, TokenVariable)]].concat();
         for &low in &sources {
             for &high in sources.iter().filter(|it| it.0 > low.0 && it.1 != low.1) {
-                let (mut options, mut variables) = <(AccessOptions, Variables)>::default();
+                let (mut options, mut variables) = <(AccessOptions, EnvCredentials)>::default();
                 for (origin, method) in [low, high] {
                     let at = &mut options.origins;
                     let file = Some("file".into());

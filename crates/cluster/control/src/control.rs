@@ -20,11 +20,11 @@ use crate::heartbeat::RaftMembers;
 use crate::identity::{Identity, Member};
 use crate::install_snapshot::SnapshotReceiver;
 use crate::log::LogStore;
-use crate::lost_history::HistoryCheck;
+use crate::lost_history::LostHistoryCheck;
 use crate::raft_types::{self, Raft};
 use crate::rpc_client::{ClientFactory, LeaderGate};
-use crate::runtime::Scope;
-use crate::state_machine::{AppliedViews, StateMachine};
+use crate::runtime::RuntimeScope;
+use crate::state_machine::{AppliedChannels, StateMachine};
 use crate::time_scale::TimeScale;
 use crate::writer::Writer;
 use crate::{ControlDeps, Entropy, OpenError, Status, Store, StoreError, Timings, controller};
@@ -68,14 +68,14 @@ pub(crate) struct Inner {
     /// The timings before [`Inner::timings`] scales them to the measured round-trip times.
     base: Timings,
     pub(crate) deps: ControlDeps,
-    pub(crate) scope: Scope,
+    pub(crate) scope: RuntimeScope,
     pub(crate) boot: BootId,
-    pub(crate) views: AppliedViews,
+    pub(crate) views: AppliedChannels,
     pub(crate) gate: LeaderGate,
     pub(crate) engine: OnceLock<RaftNode>,
     pub(crate) snapshot_receiver: Mutex<Option<SnapshotReceiver>>,
     pub(crate) duplicates: DuplicateChecks,
-    pub(crate) history: HistoryCheck,
+    pub(crate) history: LostHistoryCheck,
     pub(crate) edge_refusal_log: LogRateLimiter,
     pub(crate) transfer_seen: Mutex<Option<Instant>>,
     /// The last time at which this node received a message from the leader, or was itself the leader with a quorum.
@@ -171,9 +171,9 @@ impl Control {
     }
 
     /// Returns a switch that freezes this node's tasks, like `SIGSTOP`. Tasks that call into this node are not
-    /// affected, and need their own [`Pause`](crate::testing::Pause).
+    /// affected, and need their own [`PauseSwitch`](crate::testing::PauseSwitch).
     #[cfg(any(test, feature = "testing"))]
-    pub fn pause(&self) -> crate::testing::Pause {
+    pub fn pause(&self) -> crate::testing::PauseSwitch {
         self.inner.scope.pause()
     }
 

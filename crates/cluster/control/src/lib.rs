@@ -56,7 +56,7 @@ pub use error::{ControlError, OpenError, ProposeError};
 pub use identity::{ConfirmedBoot, Identity, Member};
 pub use join::{JoinFailure, JoinResult, JoiningNode};
 pub use model::{Clock, Entropy};
-pub use recover::{LastEntry, RecoverError, StoppedNode};
+pub use recover::{LastEntryId, RecoverError, StoppedNode};
 pub use registration::JoinSettings;
 pub use status::{Role, Status};
 pub use store::{Change, Key, SavedState, SqliteStore, Store, StoreError};

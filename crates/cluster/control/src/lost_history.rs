@@ -24,7 +24,7 @@ use crate::{BoxFuture, Control};
 type Answer = Shared<BoxFuture<'static, Option<bool>>>;
 
 #[derive(Debug, Default)]
-pub(crate) struct HistoryCheck {
+pub(crate) struct LostHistoryCheck {
     /// The boot id of the leader process that was asked last, and its pending or cached answer.
     latest: Mutex<Option<(BootId, Answer)>>,
     is_lost: OnceLock<()>,

@@ -25,8 +25,8 @@ use crate::dedup::DedupCache;
 use crate::identity::{Identity, Member};
 use crate::log::LogStore;
 use crate::raft_types::{Entry, Membership, Position, Snapshot, SnapshotMeta, StoredMembership};
-use crate::runtime::Scope;
-use crate::state_machine::{AppliedViews, StateMachine};
+use crate::runtime::RuntimeScope;
+use crate::state_machine::{AppliedChannels, StateMachine};
 use crate::writer::Writer;
 use crate::{Change, Key, SavedState, Store, StoreError, snapshot};
 
@@ -47,7 +47,7 @@ pub struct StoppedNode {
 /// The id of a log's last entry. Of two survivors, the one whose last entry has the greater id has every committed
 /// entry that the other has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct LastEntry {
+pub struct LastEntryId {
     pub term: u64,
     pub leader: RaftId,
     pub position: u64,
@@ -79,13 +79,13 @@ pub enum RecoverError {
 
 impl StoppedNode {
     pub async fn read(store: Arc<dyn Store>) -> Result<Self, RecoverError> {
-        let scope = Scope::new(0);
+        let scope = RuntimeScope::new(0);
         let read = Self::read_in(&scope, store).await;
         scope.end();
         read
     }
 
-    async fn read_in(scope: &Scope, store: Arc<dyn Store>) -> Result<Self, RecoverError> {
+    async fn read_in(scope: &RuntimeScope, store: Arc<dyn Store>) -> Result<Self, RecoverError> {
         let saved = store.load().await?;
         let identity = read_identity(&saved)?;
         let member = identity
@@ -94,7 +94,7 @@ impl StoppedNode {
             .ok_or(RecoverError::NeverJoined)?;
 
         let writer = Writer::start(Arc::clone(&store), scope);
-        let views = AppliedViews::default();
+        let views = AppliedChannels::default();
         let mut log = LogStore::new(&saved, writer)?;
         let mut machine = StateMachine::new(&saved, views.clone(), log.clone())?;
         let snapshot = views.catalog.borrow().clone();
@@ -128,8 +128,8 @@ impl StoppedNode {
         self.member
     }
 
-    pub fn last_entry(&self) -> Option<LastEntry> {
-        self.last.map(|last| LastEntry {
+    pub fn last_entry(&self) -> Option<LastEntryId> {
+        self.last.map(|last| LastEntryId {
             term: last.leader_id.term,
             leader: RaftId(last.leader_id.node_id),
             position: last.index,

@@ -30,8 +30,8 @@ use tokio::time::{Instant, timeout};
 use crate::heartbeat::{EdgeHeartbeats, HeartbeatThrottle, RaftMembers};
 use crate::raft_types::{Snapshot, TypeConfig, Vote};
 use crate::rpc::{AppendEntriesResponse, Request, Response, SnapshotChunk};
-use crate::runtime::Scope;
-use crate::state_machine::AppliedViews;
+use crate::runtime::RuntimeScope;
+use crate::state_machine::AppliedChannels;
 use crate::{Network, NetworkError, Timings};
 
 /// A switch that stops this node from sending heartbeats, entries and snapshots.
@@ -59,9 +59,9 @@ pub(crate) struct ClientFactory {
     pub(crate) gate: LeaderGate,
     pub(crate) timings: Timings,
     /// The node's scope, which has the current factors for scaling timeouts to round-trip times.
-    pub(crate) scope: Scope,
+    pub(crate) scope: RuntimeScope,
     pub(crate) members: RaftMembers,
-    pub(crate) views: AppliedViews,
+    pub(crate) views: AppliedChannels,
 }
 
 impl ClientFactory {

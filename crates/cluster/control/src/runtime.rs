@@ -1,6 +1,6 @@
 //! openraft's async runtime: tokio with seeded randomness, a scalable clock, and tasks that can be aborted together.
 //!
-//! All of a node's Raft tasks run in one [`Scope`]. Its random numbers depend only on its seed, so a simulator can
+//! All of a node's Raft tasks run in one [`RuntimeScope`]. Its random numbers depend only on its seed, so a simulator can
 //! replay a run, and ending the scope simulates a crash.
 
 mod instant;
@@ -26,16 +26,16 @@ use self::instant::Instant;
 use crate::time_scale::TimeScale;
 
 tokio::task_local! {
-    static SCOPE: Scope;
+    static SCOPE: RuntimeScope;
 }
 
 thread_local! {
-    static OUTSIDE: Scope = Scope::new(0x5EED);
+    static OUTSIDE: RuntimeScope = RuntimeScope::new(0x5EED);
 }
 
 /// The random source, time scale and task set of one node.
 #[derive(Debug, Clone)]
-pub(crate) struct Scope(Arc<ScopeState>);
+pub(crate) struct RuntimeScope(Arc<ScopeState>);
 
 #[derive(Debug)]
 struct ScopeState {
@@ -44,7 +44,7 @@ struct ScopeState {
     time_scale: AtomicU64,
     tasks: Mutex<Tasks>,
     #[cfg(any(test, feature = "testing"))]
-    pause: crate::testing::Pause,
+    pause: crate::testing::PauseSwitch,
 }
 
 #[derive(Debug, Default)]
@@ -55,14 +55,14 @@ struct Tasks {
     sweep_at: usize,
 }
 
-impl Scope {
+impl RuntimeScope {
     pub(crate) fn new(seed: u64) -> Self {
         Self(Arc::new(ScopeState {
             rng: Mutex::new(Rng::new(seed)),
             time_scale: AtomicU64::new(TimeScale::LAN.to_bits()),
             tasks: Mutex::default(),
             #[cfg(any(test, feature = "testing"))]
-            pause: crate::testing::Pause::default(),
+            pause: crate::testing::PauseSwitch::default(),
         }))
     }
 
@@ -110,7 +110,7 @@ impl Scope {
     }
 
     #[cfg(any(test, feature = "testing"))]
-    pub(crate) fn pause(&self) -> crate::testing::Pause {
+    pub(crate) fn pause(&self) -> crate::testing::PauseSwitch {
         self.0.pause.clone()
     }
 
@@ -165,16 +165,18 @@ impl TryRng for ScopeRng {
 /// Returns a random number from the calling task's scope. Only openraft's test suites run outside a scope.
 fn draw() -> u64 {
     SCOPE
-        .try_with(Scope::draw)
-        .unwrap_or_else(|_| OUTSIDE.with(Scope::draw))
+        .try_with(RuntimeScope::draw)
+        .unwrap_or_else(|_| OUTSIDE.with(RuntimeScope::draw))
 }
 
 /// Returns the time scale of the caller's scope, or no scaling outside a scope.
 fn time_scale() -> TimeScale {
-    SCOPE.try_with(Scope::time_scale).unwrap_or(TimeScale::LAN)
+    SCOPE
+        .try_with(RuntimeScope::time_scale)
+        .unwrap_or(TimeScale::LAN)
 }
 
-/// tokio, with the randomness, clock and task tracking of the current [`Scope`].
+/// tokio, with the randomness, clock and task tracking of the current [`RuntimeScope`].
 #[derive(Debug)]
 pub(crate) struct Runtime(tokio::runtime::Runtime);
 
@@ -197,7 +199,7 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        match SCOPE.try_with(Scope::clone) {
+        match SCOPE.try_with(RuntimeScope::clone) {
             Ok(scope) => scope.spawn(future),
             Err(_) => tokio::spawn(future.boxed()),
         }
@@ -267,12 +269,12 @@ mod tests {
     #[tokio::test]
     async fn a_scope_has_seeded_randomness_and_aborts_its_tasks() {
         let draw = async |seed| {
-            let scope = Scope::new(seed);
+            let scope = RuntimeScope::new(seed);
             scope.run(async { [draw(), draw()] }).await
         };
         assert_eq!(draw(1).await, draw(1).await);
         assert_ne!(draw(1).await, draw(2).await);
-        let scope = Scope::new(1);
+        let scope = RuntimeScope::new(1);
         let started = scope.run(async { Some(Runtime::spawn(std::future::pending::<()>())) });
         let task = started.await.unwrap();
         scope.end();

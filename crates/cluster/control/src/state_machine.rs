@@ -31,7 +31,7 @@ pub(crate) struct StateMachine {
     applied: Option<Position>,
     membership: StoredMembership,
     current: CurrentSnapshot,
-    views: AppliedViews,
+    views: AppliedChannels,
     log: LogStore,
 }
 
@@ -48,7 +48,7 @@ type CurrentSnapshot = Arc<Mutex<Option<Snapshot>>>;
 
 /// The watch channels on which the state machine publishes its progress.
 #[derive(Debug, Clone)]
-pub(crate) struct AppliedViews {
+pub(crate) struct AppliedChannels {
     pub(crate) catalog: watch::Sender<Arc<Catalog>>,
     /// The last applied index, published after the catalog. Its many waiters are woken in a deterministic order.
     pub(crate) applied: runtime::watch::Sender<Option<u64>>,
@@ -56,7 +56,7 @@ pub(crate) struct AppliedViews {
     pub(crate) state: Arc<Mutex<AppliedState>>,
 }
 
-impl Default for AppliedViews {
+impl Default for AppliedChannels {
     fn default() -> Self {
         Self {
             catalog: watch::Sender::new(Arc::default()),
@@ -66,7 +66,7 @@ impl Default for AppliedViews {
     }
 }
 
-impl AppliedViews {
+impl AppliedChannels {
     /// Waits until this node has applied the log up to `index`. Returns `false` on timeout.
     pub(crate) async fn wait_applied(&self, index: u64, timeout: Duration) -> bool {
         let mut applied = self.applied.subscribe();
@@ -79,7 +79,7 @@ impl AppliedViews {
 impl StateMachine {
     pub(crate) fn new(
         saved: &SavedState,
-        views: AppliedViews,
+        views: AppliedChannels,
         log: LogStore,
     ) -> Result<Self, StoreError> {
         let mut machine = Self {

@@ -14,7 +14,7 @@ use crate::rpc::{Request, Response};
 use crate::snapshot::{decode_contents, encode_contents};
 use crate::{BoxFuture, Change, SavedState, Store, StoreError};
 
-pub use pause::Pause;
+pub use pause::PauseSwitch;
 
 /// An in-memory disk that outlives simulated processes. Clones share the contents.
 #[derive(Debug, Clone, Default)]

@@ -8,7 +8,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::runtime::Scope;
+use crate::runtime::RuntimeScope;
 use crate::{Change, Store, StoreError};
 
 #[derive(Debug, Clone)]
@@ -36,7 +36,7 @@ const CHANGES_PER_COMMIT: usize = 4096;
 const FULL_RETRY: Duration = Duration::from_millis(250);
 
 impl Writer {
-    pub(crate) fn start(store: Arc<dyn Store>, scope: &Scope) -> Self {
+    pub(crate) fn start(store: Arc<dyn Store>, scope: &RuntimeScope) -> Self {
         // Unbounded, because openraft limits its own writes in flight.
         let (queue, inbox) = mpsc::unbounded_channel();
         let health = Arc::<Health>::default();

@@ -18,8 +18,8 @@ use futures_util::future::{BoxFuture, join_all};
 use model::{BootId, Incarnation, NodeId, StorageId};
 use peer::pki::{Authority, CertHolder};
 use peer::{
-    Admission, Caller, ClusterKey, ClusterKeys, PeerOptions, PeerSecurity, Peers, Service,
-    Services, Target,
+    AdmissionPolicy, CallHandler, Caller, ClusterKey, ClusterKeys, PeerOptions, PeerSecurity,
+    Peers, Service, Target,
 };
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
@@ -144,7 +144,7 @@ fn security(authority: &Authority, id: NodeId) -> PeerSecurity {
 /// Echoes small requests, and responds to large ones with an empty body.
 struct Echo;
 
-impl Services for Echo {
+impl CallHandler for Echo {
     fn handle(&self, _: Caller, _: Service, body: Bytes) -> BoxFuture<'_, Bytes> {
         let answer = if body.len() > 1000 {
             Bytes::new()
@@ -157,7 +157,7 @@ impl Services for Echo {
 
 struct Member(NodeId);
 
-impl Admission for Member {
+impl AdmissionPolicy for Member {
     fn claim(&self) -> PeerIdentity {
         PeerIdentity {
             cluster: None,

@@ -10,7 +10,7 @@ use crate::link_meter::{Direction, LinkMeter};
 use crate::protocol::Rate;
 
 #[derive(Debug)]
-pub(crate) struct Activity {
+pub(crate) struct ConnectionActivity {
     state: Mutex<State>,
     pub(crate) link: Arc<LinkMeter>,
 }
@@ -31,7 +31,7 @@ struct State {
     receive_progress: Option<Instant>,
 }
 
-impl Activity {
+impl ConnectionActivity {
     pub(crate) fn new(link: Arc<LinkMeter>) -> Arc<Self> {
         let state = Mutex::new(State {
             last: Instant::now(),
@@ -115,7 +115,7 @@ impl Activity {
     }
 }
 
-pub(crate) struct PauseGuard<'a>(&'a Activity);
+pub(crate) struct PauseGuard<'a>(&'a ConnectionActivity);
 
 impl Drop for PauseGuard<'_> {
     fn drop(&mut self) {

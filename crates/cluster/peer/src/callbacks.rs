@@ -34,7 +34,7 @@ pub struct CallbackState {
 }
 
 #[derive(Default)]
-pub(crate) struct Callbacks(Mutex<SortedMap<NodeId, Entry>>);
+pub(crate) struct CallbackConnections(Mutex<SortedMap<NodeId, Entry>>);
 
 struct Entry {
     state: CallbackState,
@@ -46,14 +46,14 @@ struct Entry {
 
 /// A guard that marks its callback connection as closed when it is dropped, unless a later connection has replaced that
 /// one.
-struct OpenCallback<'a> {
-    callbacks: &'a Callbacks,
+struct CallbackGuard<'a> {
+    callbacks: &'a CallbackConnections,
     node: NodeId,
     count: u64,
     close: Arc<Notify>,
 }
 
-impl Callbacks {
+impl CallbackConnections {
     pub(crate) fn state(&self, node: NodeId) -> Option<CallbackState> {
         Some(self.0.lock().get(&node)?.state.clone())
     }
@@ -73,7 +73,7 @@ impl Callbacks {
         node: NodeId,
         address: Option<String>,
         connection: Option<Arc<Connection>>,
-    ) -> OpenCallback<'_> {
+    ) -> CallbackGuard<'_> {
         let mut entries = self.0.lock();
         let count = entries.get(&node).map_or(0, |it| it.state.count) + 1;
         let close = Arc::new(Notify::new());
@@ -88,7 +88,7 @@ impl Callbacks {
             close: Arc::clone(&close),
         };
         entries.insert(node, entry);
-        OpenCallback {
+        CallbackGuard {
             callbacks: self,
             node,
             count,
@@ -112,7 +112,7 @@ impl Entry {
     }
 }
 
-impl Drop for OpenCallback<'_> {
+impl Drop for CallbackGuard<'_> {
     fn drop(&mut self) {
         let mut entries = self.callbacks.0.lock();
         if let Some(entry) = entries

@@ -17,7 +17,7 @@
 //! 4. that the peer is the expected node (dialler only);
 //! 5. that the peer's release is recent enough;
 //! 6. that the cluster ids do not conflict;
-//! 7. its [`Admission`].
+//! 7. its [`AdmissionPolicy`].
 
 mod proof;
 
@@ -38,7 +38,7 @@ use crate::protocol::{
     Hello, MESSAGE_HEADER_BYTES, Message, MessageError, NEWEST_VERSION, NONCE_BYTES, PROOF_BYTES,
     VERSION, body_bytes,
 };
-use crate::{Admission, ClusterKeys, Lane, PeerTimings, Release, security};
+use crate::{AdmissionPolicy, ClusterKeys, Lane, PeerTimings, Release, security};
 
 /// Time for a rejected peer to read the reason before the socket is closed.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -49,7 +49,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Duplex for S {}
 
 #[derive(Clone, Copy)]
 pub(crate) struct LocalSide<'a> {
-    pub(crate) admission: &'a dyn Admission,
+    pub(crate) admission: &'a dyn AdmissionPolicy,
     pub(crate) keys: Option<&'a ClusterKeys>,
     pub(crate) their_certificate: Option<&'a CertificateDer<'static>>,
     /// The TLS channel binding, equal on both sides. Zeros without TLS.
@@ -210,7 +210,7 @@ impl LocalSide<'_> {
         Err(Rejection::ours(RejectionCode::Certificate, reason))
     }
 
-    /// Checks the peer with [`Admission`]. Also compares the cluster ids, because an empty catalog admits every node.
+    /// Checks the peer with [`AdmissionPolicy`]. Also compares the cluster ids, because an empty catalog admits every node.
     fn admit(&self, we: &PeerIdentity, they: &PeerIdentity) -> Result<(), Rejection> {
         check_clusters(we, they)?;
         self.admission.admit(they)?;

@@ -21,16 +21,16 @@ use self::handshake_limit::{HandshakeLimiter, HandshakeSlot};
 use crate::error::{Rejection, RejectionCode};
 use crate::handshake::{self, HandshakeError, LocalSide, Session};
 use crate::peers::PeerContext;
-use crate::sources::Source;
+use crate::sources::SourceAddress;
 use crate::transport::{self, Transport};
-use crate::{Lane, Services, callbacks, port_lookup};
+use crate::{CallHandler, Lane, callbacks, port_lookup};
 
 /// The delay after `accept` fails, which usually means that the process is out of file descriptors.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 pub(crate) struct Server {
     shared: Arc<PeerContext>,
-    services: Arc<dyn Services>,
+    services: Arc<dyn CallHandler>,
     closing: watch::Receiver<bool>,
     connections: Arc<Semaphore>,
     handshakes: HandshakeLimiter,
@@ -47,7 +47,7 @@ pub(crate) struct Server {
 impl Server {
     pub(crate) fn new(
         shared: Arc<PeerContext>,
-        services: Arc<dyn Services>,
+        services: Arc<dyn CallHandler>,
         closing: watch::Receiver<bool>,
     ) -> Arc<Self> {
         let requests = MemoryPlan::now().peer_requests;
@@ -135,7 +135,7 @@ impl ConnectionPermit {
             }
             return None;
         };
-        let source = Source::of(address.ip());
+        let source = SourceAddress::of(address.ip());
         let slot = server
             .handshakes
             .acquire(source, &server.shared.known_sources)?;
@@ -152,7 +152,11 @@ async fn serve_connection(
     server: Arc<Server>,
     mut permit: ConnectionPermit,
 ) {
-    let limit = if server.shared.known_sources.has(Source::of(address.ip())) {
+    let limit = if server
+        .shared
+        .known_sources
+        .has(SourceAddress::of(address.ip()))
+    {
         limits::PEER_HANDSHAKE_TIMEOUT_MAX
     } else {
         server.shared.timings.handshake

@@ -2,7 +2,7 @@
 //!
 //! A connection carries calls in one direction, from the node that dialled to the node that accepted. It begins with a
 //! handshake, in which both sides present a certificate (unless TLS is off), claim an identity, prove that they hold
-//! the cluster key, and check the peer with their [`Admission`]. Request bodies are opaque here; [`Services`] handles
+//! the cluster key, and check the peer with their [`AdmissionPolicy`]. Request bodies are opaque here; [`CallHandler`] handles
 //! them. An edge node accepts no connections, so it also dials the connection that carries the calls to it: a
 //! *callback* connection.
 //!
@@ -53,4 +53,4 @@ pub use release::Release;
 pub use security::{PeerSecurity, SecurityError};
 pub use service::{Lane, Service, ServiceLane};
 pub use sockets::bind;
-pub use traits::{Admission, Caller, Services};
+pub use traits::{AdmissionPolicy, CallHandler, Caller};

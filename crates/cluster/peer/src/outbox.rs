@@ -19,7 +19,7 @@ use tokio::task::{JoinHandle, unconstrained};
 use tokio::time::{Instant, timeout};
 
 use crate::DeliveryState;
-use crate::activity::Activity;
+use crate::activity::ConnectionActivity;
 use crate::protocol::Frame;
 
 /// Small frames are batched into writes of about this size.
@@ -132,11 +132,16 @@ pub(crate) struct OutboxReceiver {
 }
 
 impl OutboxReceiver {
-    pub(crate) fn spawn<W>(self, io: W, activity: Arc<Activity>, stall: Duration) -> Writer
+    pub(crate) fn spawn<W>(
+        self,
+        io: W,
+        activity: Arc<ConnectionActivity>,
+        stall: Duration,
+    ) -> WriterHandle
     where
         W: AsyncWrite + Unpin + Send + 'static,
     {
-        Writer(tokio::spawn(self.write_to(io, activity, stall)))
+        WriterHandle(tokio::spawn(self.write_to(io, activity, stall)))
     }
 
     /// Writes queued frames until every [`Outbox`] is dropped, then shuts down the stream. Fails if a write blocks for
@@ -144,7 +149,7 @@ impl OutboxReceiver {
     async fn write_to<W>(
         mut self,
         io: W,
-        activity: Arc<Activity>,
+        activity: Arc<ConnectionActivity>,
         stall: Duration,
     ) -> io::Result<()>
     where
@@ -198,9 +203,9 @@ impl OutboxReceiver {
 }
 
 #[derive(Debug)]
-pub(crate) struct Writer(JoinHandle<io::Result<()>>);
+pub(crate) struct WriterHandle(JoinHandle<io::Result<()>>);
 
-impl Writer {
+impl WriterHandle {
     /// Waits for the task to exit, and returns the reason. Must not be called again after it returns.
     pub(crate) async fn ended(&mut self) -> String {
         match (&mut self.0).await {
@@ -215,7 +220,7 @@ impl Writer {
     }
 }
 
-impl Drop for Writer {
+impl Drop for WriterHandle {
     fn drop(&mut self) {
         self.0.abort();
     }
@@ -247,7 +252,7 @@ fn bytes_of(frame: &Frame) -> usize {
 
 struct FrameWriter<W> {
     io: W,
-    activity: Arc<Activity>,
+    activity: Arc<ConnectionActivity>,
     stall: Duration,
     batch: BytesMut,
     queue: Arc<Queue>,
@@ -319,7 +324,7 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
 /// the peer must have read data. A write that completes immediately does not count, because the kernel buffers it even
 /// if the peer is dead.
 async fn step(
-    activity: &Activity,
+    activity: &ConnectionActivity,
     stall: Duration,
     step: impl Future<Output = io::Result<()>>,
 ) -> io::Result<()> {

@@ -14,14 +14,14 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 
-use crate::callbacks::{self, CallbackState, Callbacks};
+use crate::callbacks::{self, CallbackConnections, CallbackState};
 use crate::error::{CallError, SentFlag, StartError};
 use crate::handshake::Session;
 use crate::incoming::{self, Server};
 use crate::link_meter::{LinkMeter, LinkSpeed};
 use crate::outgoing::OutgoingLinks;
-use crate::sources::{KnownSources, Source};
-use crate::{Admission, PeerSecurity, Release, Service, ServiceLane, Services};
+use crate::sources::{KnownSources, SourceAddress};
+use crate::{AdmissionPolicy, CallHandler, PeerSecurity, Release, Service, ServiceLane};
 
 #[derive(Debug, Clone)]
 pub struct PeerOptions {
@@ -123,9 +123,9 @@ struct RunningServer {
 pub(crate) struct PeerContext {
     pub(crate) security: PeerSecurity,
     pub(crate) timings: PeerTimings,
-    pub(crate) admission: Arc<dyn Admission>,
+    pub(crate) admission: Arc<dyn AdmissionPolicy>,
     pub(crate) known_sources: KnownSources,
-    pub(crate) callbacks: Callbacks,
+    pub(crate) callbacks: CallbackConnections,
     releases: Mutex<SortedMap<NodeId, Release>>,
     link_meters: Mutex<SortedMap<NodeId, Arc<LinkMeter>>>,
     own_ip: Mutex<Option<IpAddr>>,
@@ -147,7 +147,7 @@ impl PeerContext {
 
     pub(crate) fn record_handshake(&self, session: &Session, address: IpAddr) {
         let Some(id) = session.they.id else { return };
-        self.known_sources.add(Source::of(address));
+        self.known_sources.add(SourceAddress::of(address));
         self.link_meter(Some(id)).on_handshake(session);
         self.releases.lock().insert(id, session.release.clone());
     }
@@ -155,7 +155,7 @@ impl PeerContext {
 
 impl Peers {
     /// Creates the client side. Call [`Self::serve`] to accept calls too.
-    pub fn new(options: PeerOptions, admission: Arc<dyn Admission>) -> Self {
+    pub fn new(options: PeerOptions, admission: Arc<dyn AdmissionPolicy>) -> Self {
         let handshake = options.timings.handshake;
         let timings = PeerTimings {
             handshake: handshake.min(limits::PEER_HANDSHAKE_TIMEOUT),
@@ -166,7 +166,7 @@ impl Peers {
             timings,
             admission,
             known_sources: KnownSources::default(),
-            callbacks: Callbacks::default(),
+            callbacks: CallbackConnections::default(),
             releases: Mutex::default(),
             link_meters: Mutex::default(),
             own_ip: Mutex::default(),
@@ -185,7 +185,7 @@ impl Peers {
     pub fn serve(
         &self,
         listener: TcpListener,
-        services: Arc<dyn Services>,
+        services: Arc<dyn CallHandler>,
     ) -> Result<SocketAddr, StartError> {
         let address = listener.local_addr()?;
         if !self.0.shared.security.allows(address.ip()) {
@@ -197,11 +197,11 @@ impl Peers {
 
     /// Lets an edge node serve calls without a listener. The calls arrive over the connections that
     /// [`Self::serve_callbacks`] opens.
-    pub fn serve_without_port(&self, services: Arc<dyn Services>) {
+    pub fn serve_without_port(&self, services: Arc<dyn CallHandler>) {
         self.start_server(None, services);
     }
 
-    fn start_server(&self, listener: Option<TcpListener>, services: Arc<dyn Services>) {
+    fn start_server(&self, listener: Option<TcpListener>, services: Arc<dyn CallHandler>) {
         let (closing, is_closing) = watch::channel(false);
         let server = Server::new(Arc::clone(&self.0.shared), services, is_closing);
         let task = listener.map(|it| tasks::spawn(incoming::listen(it, Arc::clone(&server))));

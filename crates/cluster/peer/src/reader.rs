@@ -14,7 +14,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 use self::transit::TransitMeter;
-use crate::activity::Activity;
+use crate::activity::ConnectionActivity;
 use crate::outbox::Outbox;
 use crate::protocol::{FRAME_HEADER_BYTES, Frame, FrameError, FrameHeader, Role};
 
@@ -66,7 +66,7 @@ pub(crate) enum ReadError {
 pub(crate) fn frames<R>(
     io: R,
     read_limits: Option<ReadLimits>,
-    activity: Arc<Activity>,
+    activity: Arc<ConnectionActivity>,
     outbox: Outbox,
 ) -> impl Stream<Item = Result<ReceivedFrame, ReadError>>
 where
@@ -86,7 +86,7 @@ struct FrameReader<R> {
     io: R,
     buffer: BytesMut,
     read_limits: Option<ReadLimits>,
-    activity: Arc<Activity>,
+    activity: Arc<ConnectionActivity>,
     outbox: Outbox,
     transit: TransitMeter,
 }
@@ -95,7 +95,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     fn new(
         io: R,
         read_limits: Option<ReadLimits>,
-        activity: Arc<Activity>,
+        activity: Arc<ConnectionActivity>,
         outbox: Outbox,
     ) -> Self {
         let role = read_limits.as_ref().map_or(Role::Caller, |_| Role::Server);

@@ -33,9 +33,10 @@ use tokio::time::{Instant, timeout_at};
 
 pub use self::message::{ForwardedCall, RelayRequest};
 use self::message::{decode_response, encode_failure, encode_response};
-use self::path::{InFlight, Path, Route};
+use self::path::{Path, PathCallGuard, Route};
 use crate::{
-    Admission, CallError, Caller, DeliveryState, Lane, SentFlag, Service, ServiceLane, Services,
+    AdmissionPolicy, CallError, CallHandler, Caller, DeliveryState, Lane, SentFlag, Service,
+    ServiceLane,
 };
 
 /// If a direct call fails sooner than this, the target's host has probably refused the connection, because the target's
@@ -261,8 +262,8 @@ impl Routes {
     }
 
     /// Registers a call in flight, and starts the link's monitor if it is not running.
-    fn track(&self, direct: &impl DirectLinks, to: NodeId) -> InFlight {
-        let (in_flight, needs_monitor) = InFlight::new(self.path(to));
+    fn track(&self, direct: &impl DirectLinks, to: NodeId) -> PathCallGuard {
+        let (in_flight, needs_monitor) = PathCallGuard::new(self.path(to));
         if needs_monitor {
             tasks::spawn(self.clone().monitor(direct.clone(), to));
         }
@@ -296,8 +297,8 @@ impl Call {
 
 /// Handles [`Service::Passed`] on the target of a relayed call. `by` is the relay.
 pub async fn answer_passed(
-    services: &dyn Services,
-    admission: &dyn Admission,
+    services: &dyn CallHandler,
+    admission: &dyn AdmissionPolicy,
     by: Caller,
     body: Bytes,
 ) -> Bytes {
@@ -321,7 +322,7 @@ pub async fn answer_passed(
 /// Calls on the direct link. Aborts if the route switches to a relay.
 async fn call_directly(
     direct: &impl DirectLinks,
-    in_flight: &mut InFlight,
+    in_flight: &mut PathCallGuard,
     lane: Lane,
     call: Call,
 ) -> Result<Bytes, CallError> {

@@ -12,7 +12,7 @@ use rustls::version::TLS13;
 use rustls::{CertificateError, ClientConfig, Error, RootCertStore, ServerConfig};
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use thiserror::Error;
-use tls::{Authorities, CertificateReport, Identity, KeyedChain, TlsError, TlsRole};
+use tls::{Authorities, CertificateReport, Identity, LoadedIdentity, TlsError, TlsRole};
 
 use crate::pki::{self, files};
 use crate::{ClusterKeys, KeyError};
@@ -203,7 +203,7 @@ impl Tls {
     }
 }
 
-fn report(own: &KeyedChain, authorities: &Authorities) -> CertificateReport {
+fn report(own: &LoadedIdentity, authorities: &Authorities) -> CertificateReport {
     let mut report = CertificateReport::default();
     let remedy = "replace node.crt, and restart the node";
     let purposes = [TlsRole::Server, TlsRole::Client];

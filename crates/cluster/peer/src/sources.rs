@@ -9,9 +9,9 @@ use sorted::SortedMap;
 
 /// An IPv4 address or an IPv6 /64 prefix. One host can use any number of addresses in its prefix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Source(IpAddr);
+pub(crate) struct SourceAddress(IpAddr);
 
-impl Source {
+impl SourceAddress {
     pub(crate) fn of(address: IpAddr) -> Self {
         const NETWORK: u128 = !0 << 64;
         Self(match address.to_canonical() {
@@ -21,7 +21,7 @@ impl Source {
     }
 }
 
-impl fmt::Display for Source {
+impl fmt::Display for SourceAddress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.0 {
             IpAddr::V4(address) => address.fmt(f),
@@ -38,16 +38,16 @@ pub(crate) struct KnownSources(Mutex<SourceLru>);
 #[derive(Debug, Default)]
 struct SourceLru {
     /// The logical time of each source's latest handshake.
-    last: SortedMap<Source, u64>,
+    last: SortedMap<SourceAddress, u64>,
     clock: u64,
 }
 
 impl KnownSources {
-    pub(crate) fn has(&self, source: Source) -> bool {
+    pub(crate) fn has(&self, source: SourceAddress) -> bool {
         self.0.lock().last.contains_key(&source)
     }
 
-    pub(crate) fn add(&self, source: Source) {
+    pub(crate) fn add(&self, source: SourceAddress) {
         let mut lru = self.0.lock();
         lru.clock += 1;
         let clock = lru.clock;
@@ -65,8 +65,8 @@ impl KnownSources {
 mod tests {
     use super::*;
 
-    fn source(address: &str) -> Source {
-        Source::of(address.parse().unwrap())
+    fn source(address: &str) -> SourceAddress {
+        SourceAddress::of(address.parse().unwrap())
     }
 
     #[test]
@@ -85,7 +85,7 @@ mod tests {
     #[test]
     fn the_least_recent_source_is_evicted() {
         let lru = KnownSources::default();
-        let number = |n: usize| Source::of(Ipv6Addr::from_bits((n as u128) << 64).into());
+        let number = |n: usize| SourceAddress::of(Ipv6Addr::from_bits((n as u128) << 64).into());
         (0..PEER_ADDRESSES_KNOWN_MAX).for_each(|n| lru.add(number(n)));
         lru.add(number(0));
         lru.add(number(PEER_ADDRESSES_KNOWN_MAX));

@@ -10,7 +10,7 @@ use rustls_pki_types::CertificateDer;
 
 use crate::{Release, Service, security};
 
-pub trait Services: Send + Sync + 'static {
+pub trait CallHandler: Send + Sync + 'static {
     /// Handles one call. The future is dropped if the caller cancels or disconnects, so spawn any work that is not
     /// cancel-safe.
     ///
@@ -21,7 +21,7 @@ pub trait Services: Send + Sync + 'static {
 }
 
 /// This node's identity, and its policy for accepting peers.
-pub trait Admission: Send + Sync + 'static {
+pub trait AdmissionPolicy: Send + Sync + 'static {
     /// Returns this node's identity. It may change, for example when the node joins and gets an id. Outgoing
     /// connections with an outdated identity are replaced at the next call.
     fn claim(&self) -> PeerIdentity;

@@ -22,7 +22,7 @@ const FILES: [(&str, &[u8]); 7] = [
 ];
 
 #[derive(Debug)]
-pub struct File {
+pub struct Asset {
     pub content_type: &'static str,
     pub bytes: &'static [u8],
     /// An entity tag, with its quotes. It changes with the content.
@@ -30,14 +30,14 @@ pub struct File {
 }
 
 /// Returns the file at `path` below `/ui/`. The empty path is the page itself.
-pub fn file(path: &str) -> Option<&'static File> {
-    static BY_PATH: LazyLock<[(&str, File); FILES.len()]> =
-        LazyLock::new(|| FILES.map(|(path, bytes)| (path, File::new(path, bytes))));
+pub fn file(path: &str) -> Option<&'static Asset> {
+    static BY_PATH: LazyLock<[(&str, Asset); FILES.len()]> =
+        LazyLock::new(|| FILES.map(|(path, bytes)| (path, Asset::new(path, bytes))));
     let path = if path.is_empty() { "index.html" } else { path };
     BY_PATH.iter().find(|it| it.0 == path).map(|it| &it.1)
 }
 
-impl File {
+impl Asset {
     fn new(path: &str, bytes: &'static [u8]) -> Self {
         let content_type = match path.rsplit_once('.') {
             Some((_, "html")) => "text/html; charset=utf-8",
@@ -69,7 +69,7 @@ mod tests {
 
     #[test]
     fn the_entity_tag_changes_with_the_content() {
-        let etag = |bytes| File::new("a.js", bytes).etag;
+        let etag = |bytes| Asset::new("a.js", bytes).etag;
         assert_eq!(etag(b"let a"), etag(b"let a"));
         assert_ne!(etag(b"let a"), etag(b"let b"));
     }

@@ -39,7 +39,7 @@ pub(crate) struct RequestStream<'a> {
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Messages {
+pub(crate) struct MessageBatch {
     pub(crate) all: Vec<Bytes>,
     pub(crate) memory: Reservation,
 }
@@ -96,7 +96,7 @@ impl Payload {
         let mut incoming = self.read(budget, limit);
         let why = "this method takes exactly one message";
         let not_one = || GrpcError::request(why).with_status(Status::Unimplemented);
-        let Messages { mut all, memory } = incoming.next(1, 0).await?.ok_or_else(not_one)?;
+        let MessageBatch { mut all, memory } = incoming.next(1, 0).await?.ok_or_else(not_one)?;
         // Wait for the end of the body, so that a call that the client abandons has no effect.
         match (all.pop(), incoming.next(1, 0).await?) {
             (Some(bytes), None) => Ok((bytes, memory)),
@@ -112,7 +112,7 @@ impl RequestStream<'_> {
         &mut self,
         count: usize,
         bytes: usize,
-    ) -> Result<Option<Messages>, GrpcError> {
+    ) -> Result<Option<MessageBatch>, GrpcError> {
         loop {
             while self.has_room(bytes) && self.receive_untimed().now_or_never().is_some() {}
             let messages = self.take(count, bytes).await?;
@@ -185,8 +185,8 @@ impl RequestStream<'_> {
 
     /// Splits complete messages off the buffer. An error after the first message is deferred to the next call, so that
     /// the messages before it are processed.
-    async fn take(&mut self, count: usize, bytes: usize) -> Result<Messages, GrpcError> {
-        let mut taken = Messages::default();
+    async fn take(&mut self, count: usize, bytes: usize) -> Result<MessageBatch, GrpcError> {
+        let mut taken = MessageBatch::default();
         let mut received = 0;
         let mut size = 0;
 

@@ -20,7 +20,7 @@ use model::{Header, PartitionIndex, Record, Timestamp, TopicName};
 use crate::error::{GrpcError, Status};
 use crate::fields::{non_empty, topic_name};
 use crate::frames;
-use crate::incoming::{Messages, Payload};
+use crate::incoming::{MessageBatch, Payload};
 use crate::outgoing::{HEARTBEAT, ResponseSender};
 
 /// A round is full once it has this many messages or bytes.
@@ -97,7 +97,7 @@ async fn send_heartbeats(outgoing: &ResponseSender) -> GrpcError {
 /// Publishes one round. Returns the encoded responses and, if authorization failed, the error that ends the stream.
 async fn publish(
     door: &Door,
-    Messages { all, mut memory }: Messages,
+    MessageBatch { all, mut memory }: MessageBatch,
 ) -> (Bytes, Option<GrpcError>) {
     let parse = |bytes| message_of(frames::decode::<PublishRequest>(bytes)?);
     let mut messages: Vec<_> = all.into_iter().map(parse).collect();

@@ -79,7 +79,7 @@ pub fn handler(door: Door, admin: MethodTable, others: Arc<dyn Handler>) -> Arc<
         "Calls of gRPC that have ended",
         ["method", "code"],
     );
-    Arc::new(Methods {
+    Arc::new(GrpcHandler {
         door,
         admin,
         calls,
@@ -87,14 +87,14 @@ pub fn handler(door: Door, admin: MethodTable, others: Arc<dyn Handler>) -> Arc<
     })
 }
 
-struct Methods {
+struct GrpcHandler {
     door: Door,
     admin: MethodTable,
     calls: Arc<RequestCounter>,
     others: Arc<dyn Handler>,
 }
 
-impl Handler for Methods {
+impl Handler for GrpcHandler {
     fn handle(
         &self,
         request: Request<Body>,

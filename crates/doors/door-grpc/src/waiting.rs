@@ -21,15 +21,15 @@ pub fn waiting_handler(
     waits_for: impl Fn() -> String + Send + Sync + 'static,
     others: Arc<dyn Handler>,
 ) -> Arc<dyn Handler> {
-    Arc::new(WaitingHandler { waits_for, others })
+    Arc::new(NotReadyHandler { waits_for, others })
 }
 
-struct WaitingHandler<F> {
+struct NotReadyHandler<F> {
     waits_for: F,
     others: Arc<dyn Handler>,
 }
 
-impl<F: Fn() -> String + Send + Sync> Handler for WaitingHandler<F> {
+impl<F: Fn() -> String + Send + Sync> Handler for NotReadyHandler<F> {
     fn handle(
         &self,
         request: Request<Body>,

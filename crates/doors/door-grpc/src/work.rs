@@ -15,13 +15,13 @@ use futures_util::{FutureExt as _, StreamExt as _};
 use grpc_api::{LeaseResult, TakeRequest, TakeResponse, WorkRequest, WorkResponse};
 use listener::LimitError;
 use model::limits::TAKE_RECORDS_MAX;
-use tasks::Concurrently as _;
+use tasks::ConcurrentStreamExt as _;
 use tokio::sync::{Mutex, Notify};
 use tokio::time::{Instant, sleep_until};
 
 use crate::error::GrpcError;
 use crate::frames;
-use crate::incoming::{Messages, Payload, RequestStream, SMALL_BYTES_MAX};
+use crate::incoming::{MessageBatch, Payload, RequestStream, SMALL_BYTES_MAX};
 use crate::leases::{answer_of, lease, lease_result, take_of};
 use crate::outgoing::{HEARTBEAT, ResponseSender};
 
@@ -99,11 +99,11 @@ impl WorkStream {
     /// Handles requests in rounds, until the worker closes the stream.
     async fn receive(
         &self,
-        mut requests: Messages,
+        mut requests: MessageBatch,
         mut incoming: RequestStream<'_>,
     ) -> Result<(), GrpcError> {
         loop {
-            let Messages { all, memory } = requests;
+            let MessageBatch { all, memory } = requests;
             let mut round = RequestBatch::default();
             let parsed = all
                 .into_iter()

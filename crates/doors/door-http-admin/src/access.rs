@@ -9,7 +9,7 @@ use broker::{
 };
 use door_http::door::Door;
 use door_http::error::HttpError;
-use door_http::input::{Json, NoQuery, Param, Query};
+use door_http::input::{Json, NoQuery, PathParam, Query};
 use door_http::reply::{self, Reply};
 use http_api::{
     Acl, AclsAnswer, ChangeUserRequest, CreateTokenRequest, CreateUserRequest, DeletedAnswer,
@@ -69,7 +69,7 @@ pub(crate) async fn add_user(
 
 pub(crate) async fn change_user(
     door: Door,
-    Param(name): Param,
+    PathParam(name): PathParam,
     _: NoQuery,
     body: Result<Json<ChangeUserRequest>, HttpError>,
 ) -> Reply {
@@ -92,7 +92,7 @@ pub(crate) struct DeleteUserQuery {
 
 pub(crate) async fn delete_user(
     door: Door,
-    Param(name): Param,
+    PathParam(name): PathParam,
     Query(query): Query<DeleteUserQuery>,
 ) -> Reply {
     door.client().delete_user(&name, query.last).await?;
@@ -101,7 +101,7 @@ pub(crate) async fn delete_user(
 
 pub(crate) async fn add_token(
     door: Door,
-    Param(user): Param,
+    PathParam(user): PathParam,
     _: NoQuery,
     Json(request, _memory): Json<CreateTokenRequest>,
 ) -> Reply {
@@ -127,7 +127,7 @@ pub(crate) struct TokenQuery {
 
 pub(crate) async fn revoke_token(
     door: Door,
-    Param(user): Param,
+    PathParam(user): PathParam,
     Query(TokenQuery { name }): Query<TokenQuery>,
 ) -> Reply {
     door.client().revoke_token(&user, &name).await?;

@@ -6,7 +6,7 @@ use broker::Resource;
 use door_http::convert::group_answer;
 use door_http::door::Door;
 use door_http::error::HttpError;
-use door_http::input::{Json, Param, Query, parse_from, topic_name};
+use door_http::input::{Json, PathParam, Query, parse_from, topic_name};
 use door_http::reply::{self, Reply};
 use http_api::{DeletedAnswer, ResetRequest};
 use serde::Deserialize;
@@ -15,7 +15,7 @@ use crate::access::allowed;
 
 /// The group that a request names. Clients and proxies normalize `.` and `..` in paths, so the name may instead be in
 /// the query, with `-` in the path.
-pub(crate) struct Group(pub(crate) String);
+pub(crate) struct GroupParam(pub(crate) String);
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -27,11 +27,11 @@ pub(crate) struct GroupQuery {
     group: Option<String>,
 }
 
-impl FromRequestParts<()> for Group {
+impl FromRequestParts<()> for GroupParam {
     type Rejection = HttpError;
 
     async fn from_request_parts(parts: &mut Parts, (): &()) -> Result<Self, HttpError> {
-        let Param(in_path) = Param::from_request_parts(parts, &()).await?;
+        let PathParam(in_path) = PathParam::from_request_parts(parts, &()).await?;
         let Query(query) = Query::<GroupQuery>::from_request_parts(parts, &()).await?;
         group_named(in_path, query.group).map(Self)
     }
@@ -47,20 +47,20 @@ pub(crate) fn group_named(in_path: String, in_query: Option<String>) -> Result<S
     }
 }
 
-pub(crate) async fn describe(door: Door, Group(group): Group) -> Reply {
+pub(crate) async fn describe(door: Door, GroupParam(group): GroupParam) -> Reply {
     let mut answer = group_answer(door.client().group_report(&group).await?);
     answer.allowed = Some(allowed(door.client(), Resource::Group(&group)));
     reply::ok(&answer)
 }
 
-pub(crate) async fn delete(door: Door, Group(group): Group) -> Reply {
+pub(crate) async fn delete(door: Door, GroupParam(group): GroupParam) -> Reply {
     door.client().delete_group(&group).await?;
     reply::ok(&DeletedAnswer { deleted: group })
 }
 
 pub(crate) async fn reset(
     door: Door,
-    Group(group): Group,
+    GroupParam(group): GroupParam,
     Json(request, _memory): Json<ResetRequest>,
 ) -> Reply {
     let topic = topic_name(&request.topic)?;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use broker::{AccessError, IssuerDescription, IssuerKey, IssuerSettings, KeySource};
 use door_http::door::Door;
-use door_http::input::{Json, NoQuery, Param};
+use door_http::input::{Json, NoQuery, PathParam};
 use door_http::reply::{self, Reply};
 use http_api::{DeletedAnswer, IssuerAnswer, IssuerKeyAnswer, IssuersAnswer, SetIssuerRequest};
 use login::ValidationError;
@@ -40,7 +40,7 @@ pub(crate) async fn set(
     reply::ok(&answer(set.await?))
 }
 
-pub(crate) async fn delete(door: Door, Param(name): Param, _: NoQuery) -> Reply {
+pub(crate) async fn delete(door: Door, PathParam(name): PathParam, _: NoQuery) -> Reply {
     door.client().delete_issuer(&name).await?;
     reply::ok(&DeletedAnswer { deleted: name })
 }

@@ -20,10 +20,10 @@ use broker::{AppendWaits, ClusterMonitor, Counters, Health, LoginMode, NodeStatu
 use door_http::door::Door;
 use door_http::input::NoQuery;
 use door_http::reply::{self, Reply};
-use memory::{Memory, Pool, expanded};
+use memory::{MemoryPools, Pool, expanded};
 
 use self::groups::GroupMetricsCache;
-use self::page::Page;
+use self::page::MetricsPage;
 
 /// The maximum number of series of a metric with a label for topics or groups.
 const SERIES_MAX: usize = 2_000;
@@ -41,7 +41,7 @@ async fn metrics(door: Door, headers: HeaderMap, groups: Arc<GroupMetricsCache>)
     let counters = monitor.counters();
     let memory = door.budget().memory();
     let format = format::wanted(&headers);
-    let mut page = Page::new(format != format::PLAIN).for_reader(door.client());
+    let mut page = MetricsPage::new(format != format::PLAIN).for_reader(door.client());
     clients(&mut page, &door);
     publishers(&mut page, &monitor);
     scheduled(&mut page, &monitor);
@@ -59,7 +59,7 @@ async fn metrics(door: Door, headers: HeaderMap, groups: Arc<GroupMetricsCache>)
     Ok(reply::plain(StatusCode::OK, format, page.finish()))
 }
 
-fn clients(page: &mut Page, door: &Door) {
+fn clients(page: &mut MetricsPage, door: &Door) {
     for counter in door.request_counters() {
         page.counter(counter.name, counter.help);
         let [operation_label, status_label] = counter.labels;
@@ -77,7 +77,7 @@ fn clients(page: &mut Page, door: &Door) {
         .value(door.listener().connections());
 }
 
-fn publishers(page: &mut Page, monitor: &ClusterMonitor) {
+fn publishers(page: &mut MetricsPage, monitor: &ClusterMonitor) {
     let help = "Clients that published to a topic through this node in the last five minutes";
     page.gauge("topic_publishers", help);
     let topics = monitor.active_publishers(PUBLISHER_PERIOD).into_iter();
@@ -87,7 +87,7 @@ fn publishers(page: &mut Page, monitor: &ClusterMonitor) {
     }
 }
 
-fn scheduled(page: &mut Page, monitor: &ClusterMonitor) {
+fn scheduled(page: &mut MetricsPage, monitor: &ClusterMonitor) {
     let stats = monitor.scheduled();
     let help = "Scheduled messages that this node is to deliver";
     page.gauge("scheduled_messages", help).value(stats.messages);
@@ -96,7 +96,7 @@ fn scheduled(page: &mut Page, monitor: &ClusterMonitor) {
         .value(stats.overdue.as_secs_f64());
 }
 
-fn logins(page: &mut Page, door: &Door, counters: &Counters) {
+fn logins(page: &mut MetricsPage, door: &Door, counters: &Counters) {
     page.gauge(
         "login_off",
         "1 while there is no user, and every client may do everything",
@@ -111,7 +111,7 @@ fn logins(page: &mut Page, door: &Door, counters: &Counters) {
     }
 }
 
-fn store_waits(page: &mut Page, waits: &AppendWaits) {
+fn store_waits(page: &mut MetricsPage, waits: &AppendWaits) {
     let waits = [
         ("disk", waits.disk),
         ("flush", waits.flushing),
@@ -130,7 +130,12 @@ fn store_waits(page: &mut Page, waits: &AppendWaits) {
     }
 }
 
-fn memory_use(page: &mut Page, monitor: &ClusterMonitor, counters: &Counters, memory: &Memory) {
+fn memory_use(
+    page: &mut MetricsPage,
+    monitor: &ClusterMonitor,
+    counters: &Counters,
+    memory: &MemoryPools,
+) {
     let pool = |name, pool: &Pool| (name, pool.bytes() as u64, pool.bytes_max());
     let plan = &memory.plan;
     let appends_max = plan.appends + plan.peer_appends;
@@ -154,7 +159,7 @@ fn memory_use(page: &mut Page, monitor: &ClusterMonitor, counters: &Counters, me
         .value(i64::try_from(plan.limit.bytes).unwrap_or(i64::MAX));
 }
 
-fn repairs(page: &mut Page, stats: broker::RepairStats) {
+fn repairs(page: &mut MetricsPage, stats: broker::RepairStats) {
     page.counter(
         "scrubbed_bytes",
         "Bytes of stored records that the scrub has checked",
@@ -172,7 +177,7 @@ fn repairs(page: &mut Page, stats: broker::RepairStats) {
     .value(stats.repairs_failed);
 }
 
-fn totals(page: &mut Page, c: &Counters, memory: &Memory) {
+fn totals(page: &mut MetricsPage, c: &Counters, memory: &MemoryPools) {
     page.counter("records_published", "Records acknowledged")
         .value(c.published.records);
     page.counter("bytes_published", "Bytes of batches acknowledged")
@@ -205,7 +210,7 @@ fn totals(page: &mut Page, c: &Counters, memory: &Memory) {
         .value(memory.answers.taken_back());
 }
 
-fn gauges(page: &mut Page, c: &Counters, memory: &Memory, status: &NodeStatus) {
+fn gauges(page: &mut MetricsPage, c: &Counters, memory: &MemoryPools, status: &NodeStatus) {
     page.gauge("polls_waiting", "Reads waiting for something to deliver")
         .value(c.polls_waiting);
     page.gauge("bytes_in_flight", "Bytes accepted, not yet acknowledged")

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use broker::{NodeProgress, ReplicaRole, SwitchProgress, SwitchState};
 use door_http::convert::{mode_name, node_names};
 use door_http::door::Door;
-use door_http::input::{NoQuery, Topic};
+use door_http::input::{NoQuery, TopicParam};
 use door_http::reply::{self, Reply};
 use http_api::{
     LogProgressAnswer, ModeName, NodeProgressAnswer, ProgressAnswer, ReplicaProgressAnswer,
@@ -13,7 +13,7 @@ use http_api::{
 };
 use model::Timestamp;
 
-pub(crate) async fn progress(door: Door, Topic(topic): Topic, _: NoQuery) -> Reply {
+pub(crate) async fn progress(door: Door, TopicParam(topic): TopicParam, _: NoQuery) -> Reply {
     let progress = door.client().topic_progress(&topic).await?;
     let mode = mode_name(progress.mode);
     let logs = progress.logs.iter().map(|log| LogProgressAnswer {

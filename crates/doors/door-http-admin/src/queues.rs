@@ -5,7 +5,7 @@ use broker::{Disposal, MessageQuery, MessageState, NewQueue, ReadStart, RedriveO
 use door_http::convert::group_answer;
 use door_http::door::Door;
 use door_http::error::HttpError;
-use door_http::input::{Json, NoQuery, Param, Query, parse_from, topic_name};
+use door_http::input::{Json, NoQuery, PathParam, Query, parse_from, topic_name};
 use door_http::queue_messages;
 use door_http::reply::{self, Reply};
 use http_api::{
@@ -17,7 +17,7 @@ use model::{Offset, PartitionIndex};
 use serde::Deserialize;
 
 use crate::convert::{queue_message, settings_change};
-use crate::groups::{Group, group_named};
+use crate::groups::{GroupParam, group_named};
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -70,7 +70,7 @@ pub(crate) async fn create(
 
 pub(crate) async fn configure(
     door: Door,
-    Group(group): Group,
+    GroupParam(group): GroupParam,
     Json(request, _memory): Json<QueueConfigRequest>,
 ) -> Reply {
     let changed = door
@@ -82,7 +82,7 @@ pub(crate) async fn configure(
 
 pub(crate) async fn messages(
     door: Door,
-    Param(in_path): Param,
+    PathParam(in_path): PathParam,
     Query(query): Query<MessagesQuery>,
 ) -> Reply {
     if query.max == Some(0) {
@@ -101,7 +101,7 @@ pub(crate) async fn messages(
     queue_messages::respond(door, messages, page.next).await
 }
 
-pub(crate) async fn redrive(door: Door, Group(group): Group, request: Request) -> Reply {
+pub(crate) async fn redrive(door: Door, GroupParam(group): GroupParam, request: Request) -> Reply {
     let RedriveRequest { max, messages } = if axum::body::HttpBody::is_end_stream(request.body()) {
         RedriveRequest::default()
     } else {
@@ -118,7 +118,7 @@ pub(crate) async fn redrive(door: Door, Group(group): Group, request: Request) -
 
 pub(crate) async fn discard_chosen(
     door: Door,
-    Group(group): Group,
+    GroupParam(group): GroupParam,
     Json(request, _memory): Json<DiscardRequest>,
 ) -> Reply {
     dispose(&door, &group, Disposal::Discard, request.messages).await
@@ -135,13 +135,13 @@ async fn dispose(door: &Door, group: &str, disposal: Disposal, messages: ChosenM
     redriven(door.client().dispose(group, disposal, positions).await?)
 }
 
-pub(crate) async fn purge(door: Door, Group(group): Group) -> Reply {
+pub(crate) async fn purge(door: Door, GroupParam(group): GroupParam) -> Reply {
     reply::ok(&group_answer(
         door.client().purge_queue(&group).await?.into(),
     ))
 }
 
-pub(crate) async fn discard(door: Door, Group(group): Group) -> Reply {
+pub(crate) async fn discard(door: Door, GroupParam(group): GroupParam) -> Reply {
     redriven(door.client().discard_failed(&group).await?)
 }
 

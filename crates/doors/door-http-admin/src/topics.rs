@@ -5,7 +5,7 @@ use broker::DeletionReason;
 use door_http::convert::{mode_name, mode_of, node_names, numbers};
 use door_http::door::Door;
 use door_http::error::HttpError;
-use door_http::input::{FirstReleaseClient, Json, NoQuery, Query, Topic, refuse_body};
+use door_http::input::{FirstReleaseClient, Json, NoQuery, Query, TopicParam, refuse_body};
 use door_http::reply::{self, Reply};
 use http_api::{
     ConfigRequest, CreateTopicRequest, DeleteRecordsRequest, DeletedAnswer, EmptiedAnswer,
@@ -69,7 +69,7 @@ pub(crate) async fn create(
 
 pub(crate) async fn describe(
     door: Door,
-    Topic(topic): Topic,
+    TopicParam(topic): TopicParam,
     _: NoQuery,
     client: FirstReleaseClient,
 ) -> Reply {
@@ -79,7 +79,7 @@ pub(crate) async fn describe(
 
 pub(crate) async fn configure(
     door: Door,
-    Topic(topic): Topic,
+    TopicParam(topic): TopicParam,
     _: NoQuery,
     client: FirstReleaseClient,
     Json(request, _memory): Json<ConfigRequest>,
@@ -90,7 +90,7 @@ pub(crate) async fn configure(
 
 pub(crate) async fn preview(
     door: Door,
-    Topic(topic): Topic,
+    TopicParam(topic): TopicParam,
     _: NoQuery,
     Json(request, _memory): Json<ConfigRequest>,
 ) -> Reply {
@@ -117,7 +117,12 @@ pub(crate) async fn preview(
     })
 }
 
-pub(crate) async fn empty(door: Door, Topic(topic): Topic, _: NoQuery, request: Request) -> Reply {
+pub(crate) async fn empty(
+    door: Door,
+    TopicParam(topic): TopicParam,
+    _: NoQuery,
+    request: Request,
+) -> Reply {
     // Reject any body. A caller who names a partition or an offset in the body does not intend to delete all records.
     let why = "this route takes no body, and deletes all records; 'delete-records' deletes some";
     refuse_body(&door, request)
@@ -133,7 +138,7 @@ pub(crate) async fn empty(door: Door, Topic(topic): Topic, _: NoQuery, request: 
 
 pub(crate) async fn switch_mode(
     door: Door,
-    Topic(topic): Topic,
+    TopicParam(topic): TopicParam,
     _: NoQuery,
     Json(request, _memory): Json<ModeRequest>,
 ) -> Reply {
@@ -143,7 +148,7 @@ pub(crate) async fn switch_mode(
     reply::ok(&topic_answer(&topic, door.client()))
 }
 
-pub(crate) async fn delete(door: Door, Topic(topic): Topic, _: NoQuery) -> Reply {
+pub(crate) async fn delete(door: Door, TopicParam(topic): TopicParam, _: NoQuery) -> Reply {
     door.client().delete_topic(&topic).await?;
     reply::ok(&DeletedAnswer {
         deleted: topic.to_string(),
@@ -152,7 +157,7 @@ pub(crate) async fn delete(door: Door, Topic(topic): Topic, _: NoQuery) -> Reply
 
 pub(crate) async fn delete_records(
     door: Door,
-    Topic(topic): Topic,
+    TopicParam(topic): TopicParam,
     _: NoQuery,
     Json(request, _memory): Json<DeleteRecordsRequest>,
 ) -> Reply {
@@ -166,7 +171,7 @@ pub(crate) async fn delete_records(
     reply::ok(&partition_answer(&left, &door.client().addresses()))
 }
 
-pub(crate) async fn replicas(door: Door, Topic(topic): Topic, _: NoQuery) -> Reply {
+pub(crate) async fn replicas(door: Door, TopicParam(topic): TopicParam, _: NoQuery) -> Reply {
     let topic = door.client().topic_detailed(&topic).await?;
     let addresses = door.client().addresses();
     let partitions = topic.partitions.iter().map(|partition| ReplicaAnswer {

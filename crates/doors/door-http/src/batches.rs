@@ -4,7 +4,7 @@
 //! gets a response. The node detects duplicates, even after a crash, and responds with the offset of the original.
 
 use axum::extract::Request;
-use broker::{ExpectedTopic, FailedCopies, PublishError, check_records};
+use broker::{DeadLetterSources, ExpectedTopic, PublishError, check_records};
 use http_api::{NO_REDIRECT_HEADER, ProducerAnswer};
 use listener_http::BodyReader;
 use model::limits::BATCH_BYTES_MAX;
@@ -15,7 +15,7 @@ use wire::{Batch, Compression};
 use crate::convert::{batch_receipt, producer_topic};
 use crate::door::Door;
 use crate::error::HttpError;
-use crate::input::{Query, Topic, coding, media_type, topic_name};
+use crate::input::{Query, TopicParam, coding, media_type, topic_name};
 use crate::publish::{AcksParam, accepted};
 use crate::reply::{self, Reply};
 
@@ -64,7 +64,7 @@ pub struct BatchQuery {
 /// `POST /topics/{topic}/batches`: appends one Kafka RecordBatch v2, and responds with its receipt.
 pub(crate) async fn append(
     door: Door,
-    Topic(topic): Topic,
+    TopicParam(topic): TopicParam,
     Query(query): Query<BatchQuery>,
     request: Request,
 ) -> Reply {
@@ -115,7 +115,7 @@ pub(crate) async fn append(
     }
 }
 
-async fn checked(door: &Door, batch: Batch) -> Result<(Batch, FailedCopies), HttpError> {
+async fn checked(door: &Door, batch: Batch) -> Result<(Batch, DeadLetterSources), HttpError> {
     let is_compressed = batch.header().compression != Compression::None;
     let check = move || check_records(&batch).map(|copies| (batch, copies));
     if !is_compressed {

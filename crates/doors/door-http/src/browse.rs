@@ -16,7 +16,7 @@ use wire::cursor::{BrowseCursor, BrowseKind};
 use crate::convert::{gap_answer, unavailable};
 use crate::door::Door;
 use crate::error::HttpError;
-use crate::input::{Params, Reader, Topic};
+use crate::input::{Params, Reader, TopicParam};
 use crate::paced;
 use crate::poll::partitions;
 use crate::reply::{self, Reply};
@@ -72,7 +72,7 @@ enum Order {
 pub(crate) async fn browse(
     door: Door,
     reader: Reader,
-    Topic(topic): Topic,
+    TopicParam(topic): TopicParam,
     Params(query): Params<BrowseQuery>,
 ) -> Reply {
     let request = BrowseRequest {

@@ -5,7 +5,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use model::ErrorCode;
-use web_console::{File, POLICY};
+use web_console::{Asset, POLICY};
 
 use crate::error::HttpError;
 use crate::reply;
@@ -45,7 +45,7 @@ fn redirect() -> Response {
     response
 }
 
-fn serve(file: &'static File, request_headers: &HeaderMap) -> Response {
+fn serve(file: &'static Asset, request_headers: &HeaderMap) -> Response {
     // Proxies that compress a file mark its `ETag` as weak, and a client may send several tags.
     let mut tags = request_headers.get_all(header::IF_NONE_MATCH).iter();
     let is_cached = tags.any(|it| it.to_str().is_ok_and(|it| it.contains(&file.etag)));

@@ -21,7 +21,7 @@ use serde::de::DeserializeOwned;
 use tokio::net::TcpListener;
 
 use crate::cors;
-use crate::hosts::{HostName, Hosts};
+use crate::hosts::{AllowedHosts, HostName};
 use crate::input::media_type;
 use crate::short_requests::{handler_of, serve_short_requests};
 
@@ -70,12 +70,15 @@ fn router(registry: Arc<dyn Registry>, names: &[HostName]) -> Router {
         .route("/register", post(register))
         .route("/unregister", post(unregister))
         .layer(DefaultBodyLimit::max(BROKER_MAP_BYTES_MAX))
-        .layer(from_fn_with_state(Arc::new(Hosts::new(names)), guard))
+        .layer(from_fn_with_state(
+            Arc::new(AllowedHosts::new(names)),
+            guard,
+        ))
         .with_state(registry)
 }
 
 /// Rejects unknown host names and cross-origin requests, as a node does.
-async fn guard(State(hosts): State<Arc<Hosts>>, request: Request, next: Next) -> Response {
+async fn guard(State(hosts): State<Arc<AllowedHosts>>, request: Request, next: Next) -> Response {
     let (parts, body) = request.into_parts();
     let checked = hosts
         .check(&parts)

@@ -13,7 +13,7 @@ use serde::Deserialize;
 use crate::convert::{gap_answer, unavailable};
 use crate::door::Door;
 use crate::error::HttpError;
-use crate::input::{Params, Reader, Topic};
+use crate::input::{Params, Reader, TopicParam};
 use crate::keyed::KeyedRead;
 use crate::paced::{Item, PacedResponse};
 use crate::poll::{partitions, start};
@@ -43,7 +43,7 @@ pub struct FetchQuery {
 /// Waits for batches. Starts at `cursor`, or at `from`, or by default at the end of the topic.
 pub(crate) async fn batches(
     door: Door,
-    Topic(topic): Topic,
+    TopicParam(topic): TopicParam,
     reader: Reader,
     Params(mut query): Params<FetchQuery>,
 ) -> Reply {

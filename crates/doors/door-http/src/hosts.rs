@@ -18,15 +18,15 @@ use serde::Deserialize;
 use crate::error::HttpError;
 
 #[derive(Debug, Clone)]
-pub(crate) struct Hosts(Vec<HostName>);
+pub(crate) struct AllowedHosts(Vec<HostName>);
 
 /// An allowed host name or pattern: `*.example.com` matches its subdomains, and `*` matches every name.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
-pub struct HostName(Name);
+pub struct HostName(HostPattern);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum Name {
+enum HostPattern {
     Any,
     /// All names with this suffix, which starts with a dot.
     Suffix(String),
@@ -43,9 +43,9 @@ impl FromStr for HostName {
         let letters = end.unwrap_or(&name);
         let is_name = !letters.trim_matches('.').is_empty() && letters.bytes().all(in_names);
         match (name.as_str(), end) {
-            ("*", _) => Ok(Self(Name::Any)),
-            (_, Some(end)) if is_name => Ok(Self(Name::Suffix(end.to_owned()))),
-            _ if is_name || name.parse::<IpAddr>().is_ok() => Ok(Self(Name::Exact(name))),
+            ("*", _) => Ok(Self(HostPattern::Any)),
+            (_, Some(end)) if is_name => Ok(Self(HostPattern::Suffix(end.to_owned()))),
+            _ if is_name || name.parse::<IpAddr>().is_ok() => Ok(Self(HostPattern::Exact(name))),
             _ => Err(format!(
                 "'{text}' is no host name: write it without a port, as in hark.example.com or *.example.com"
             )),
@@ -64,14 +64,14 @@ impl TryFrom<String> for HostName {
 impl fmt::Display for HostName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
-            Name::Any => f.write_str("*"),
-            Name::Suffix(end) => write!(f, "*{end}"),
-            Name::Exact(name) => f.write_str(name),
+            HostPattern::Any => f.write_str("*"),
+            HostPattern::Suffix(end) => write!(f, "*{end}"),
+            HostPattern::Exact(name) => f.write_str(name),
         }
     }
 }
 
-impl Hosts {
+impl AllowedHosts {
     pub(crate) fn new(names: &[HostName]) -> Self {
         Self(names.to_vec())
     }
@@ -95,9 +95,9 @@ impl Hosts {
 
     fn is_known(&self, host: &str) -> bool {
         let is_own = |HostName(name): &HostName| match name {
-            Name::Any => true,
-            Name::Suffix(end) => host.ends_with(end),
-            Name::Exact(name) => name == host,
+            HostPattern::Any => true,
+            HostPattern::Suffix(end) => host.ends_with(end),
+            HostPattern::Exact(name) => name == host,
         };
         is_always_allowed(host) || self.0.iter().any(is_own)
     }
@@ -140,11 +140,16 @@ mod tests {
 
     use super::*;
 
-    fn is_accepted(hosts: &Hosts, uri: &str, headers: &[&[u8]]) -> bool {
+    fn is_accepted(hosts: &AllowedHosts, uri: &str, headers: &[&[u8]]) -> bool {
         is_accepted_with(Version::HTTP_11, hosts, uri, headers)
     }
 
-    fn is_accepted_with(version: Version, hosts: &Hosts, uri: &str, headers: &[&[u8]]) -> bool {
+    fn is_accepted_with(
+        version: Version,
+        hosts: &AllowedHosts,
+        uri: &str,
+        headers: &[&[u8]],
+    ) -> bool {
         let mut request = Request::builder().uri(uri).version(version);
         for host in headers {
             request = request.header(header::HOST, *host);
@@ -156,7 +161,7 @@ mod tests {
     #[test]
     fn addresses_and_allowed_names_are_accepted() {
         let names = ["Node-3.example", "*.cluster.local"];
-        let hosts = Hosts::new(&names.map(|name| name.parse().unwrap()));
+        let hosts = AllowedHosts::new(&names.map(|name| name.parse().unwrap()));
         let cases: [(&[u8], bool); 22] = [
             (b"localhost", true),
             (b"LocalHost.:7070", true),
@@ -201,7 +206,7 @@ mod tests {
 
     #[test]
     fn a_wildcard_allows_every_host() {
-        let hosts = Hosts::new(&["*".parse().unwrap()]);
+        let hosts = AllowedHosts::new(&["*".parse().unwrap()]);
         assert!(is_accepted(&hosts, "/", &[b"evil.example"]));
     }
 

@@ -16,6 +16,6 @@ pub(crate) use json::parse_json;
 pub(crate) use json::{json_refusal, json_text, refuse_list};
 pub(crate) use params::Params;
 pub use params::refuse_body;
-pub use query::{NoQuery, Param, Query, Topic, parse_from, read_query, topic_name};
-pub(crate) use query::{Topics, check_path, check_query};
+pub use query::{NoQuery, PathParam, Query, TopicParam, parse_from, read_query, topic_name};
+pub(crate) use query::{TopicsParam, check_path, check_query};
 pub(crate) use reader::Reader;

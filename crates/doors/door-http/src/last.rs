@@ -5,7 +5,7 @@ use listener::UNCOUNTED_BYTES;
 use serde::Deserialize;
 
 use crate::door::Door;
-use crate::input::{Query, Reader, Topic};
+use crate::input::{Query, Reader, TopicParam};
 use crate::paced;
 use crate::reply::{self, Reply};
 
@@ -21,7 +21,7 @@ pub struct LastQuery {
 
 pub(crate) async fn last(
     door: Door,
-    Topic(topic): Topic,
+    TopicParam(topic): TopicParam,
     reader: Reader,
     Query(query): Query<LastQuery>,
 ) -> Reply {

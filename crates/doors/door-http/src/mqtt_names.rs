@@ -8,7 +8,7 @@ use std::task::Poll;
 
 use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
-use broker::{MqttEvent, MqttFollower, MqttPublish, MqttQos, MqttRecord};
+use broker::{MqttEvent, MqttFilterStream, MqttPublish, MqttQos, MqttRecord};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use http_api::{MqttPublishRequest, MqttPublishedAnswer, MqttStreamRequest};
@@ -34,7 +34,7 @@ use crate::stream::{begin_event, event, last_event_id};
 struct MqttEventForwarder {
     door: Door,
     connection: Arc<Connection>,
-    follower: MqttFollower,
+    follower: MqttFilterStream,
     pieces: mpsc::Sender<Bytes>,
     piece: Vec<u8>,
 }

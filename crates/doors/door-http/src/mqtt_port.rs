@@ -17,14 +17,14 @@ use listener_http::websocket::BinaryService;
 use listener_http::{Connection, Handler};
 
 use crate::error::HttpError;
-use crate::hosts::Hosts;
+use crate::hosts::AllowedHosts;
 use crate::ws::mqtt;
 use crate::{Origin, ServerOptions, cors};
 
 struct MqttPort {
     door: door::Door,
     service: Arc<dyn BinaryService>,
-    hosts: Hosts,
+    hosts: AllowedHosts,
     origins: Vec<Origin>,
 }
 
@@ -36,7 +36,7 @@ pub fn mqtt_port_handler(
     Arc::new(MqttPort {
         door,
         service,
-        hosts: Hosts::new(&options.hosts),
+        hosts: AllowedHosts::new(&options.hosts),
         origins: options.origins.clone(),
     })
 }

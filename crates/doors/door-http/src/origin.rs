@@ -13,11 +13,11 @@ use serde::Deserialize;
 pub struct Origin {
     scheme: String,
     host: String,
-    port: Port,
+    port: PortPattern,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Port {
+enum PortPattern {
     /// No port, or the scheme's default port, which browsers omit.
     Default,
     Number(u16),
@@ -33,7 +33,7 @@ impl Origin {
             Some(end) => sent.host.len() > end.len() && sent.host.ends_with(end),
             None => sent.host == self.host,
         };
-        is_host && sent.scheme == self.scheme && [sent.port, Port::Any].contains(&self.port)
+        is_host && sent.scheme == self.scheme && [sent.port, PortPattern::Any].contains(&self.port)
     }
 
     fn split(text: &str) -> Result<Self, &'static str> {
@@ -54,9 +54,9 @@ impl Origin {
             _ => (authority, ""),
         };
         let port = match (scheme, port) {
-            (_, "") | ("http", "80") | ("https", "443") => Port::Default,
-            (_, "*") => Port::Any,
-            _ => Port::Number(port.parse().map_err(|_| "its port is invalid")?),
+            (_, "") | ("http", "80") | ("https", "443") => PortPattern::Default,
+            (_, "*") => PortPattern::Any,
+            _ => PortPattern::Number(port.parse().map_err(|_| "its port is invalid")?),
         };
 
         check_host(scheme, host)?;
@@ -94,9 +94,9 @@ impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}://{}", self.scheme, self.host)?;
         match self.port {
-            Port::Default => Ok(()),
-            Port::Number(port) => write!(f, ":{port}"),
-            Port::Any => f.write_str(":*"),
+            PortPattern::Default => Ok(()),
+            PortPattern::Number(port) => write!(f, ":{port}"),
+            PortPattern::Any => f.write_str(":*"),
         }
     }
 }

@@ -63,7 +63,7 @@ enum ItemKind {
 
 /// The unsent items that are currently in memory. They are always a prefix of all unsent items.
 #[derive(Debug)]
-struct Items {
+struct UnsentItems {
     queue: VecDeque<Item>,
     /// The serialized form of the first item, while it is partly sent.
     text: Option<RecordText>,
@@ -92,7 +92,7 @@ pub(crate) struct PacedResponse {
     taken: TextPosition,
     /// Whether the first item's key and value are sent as text or base64. Kept across evictions.
     encodings: Option<Encodings>,
-    items: Evictable<Items>,
+    items: Evictable<UnsentItems>,
     /// The bytes sent since this response last yielded to other responses.
     sent: usize,
     end: Vec<u8>,
@@ -132,7 +132,7 @@ impl PacedResponse {
             separator: b"",
             taken: TextPosition::default(),
             encodings: None,
-            items: door.budget().keep(Items::new(items), bytes),
+            items: door.budget().keep(UnsentItems::new(items), bytes),
             sent: 0,
             end: Vec::new(),
             door: door.clone(),
@@ -191,7 +191,7 @@ impl PacedResponse {
     /// Serializes buffered items into `piece` until it is full. Returns false if none are buffered. The bytes are
     /// copied, so that a chunk waiting for the client does not keep a whole read alive.
     fn write(&mut self, piece: &mut Vec<u8>) -> bool {
-        let write = |items: &mut Items| {
+        let write = |items: &mut UnsentItems| {
             let before = piece.len();
             while let Some(item) = items.queue.front()
                 && piece.len() < PIECE_BYTES
@@ -287,7 +287,7 @@ impl PacedResponse {
             return Err(RecordsLostError);
         }
 
-        self.items = self.door.budget().keep_in(memory, Items::new(items));
+        self.items = self.door.budget().keep_in(memory, UnsentItems::new(items));
         Ok(())
     }
 }
@@ -417,7 +417,7 @@ impl Item {
     }
 }
 
-impl Items {
+impl UnsentItems {
     const fn new(queue: VecDeque<Item>) -> Self {
         Self {
             queue,

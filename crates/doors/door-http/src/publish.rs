@@ -29,7 +29,7 @@ use self::kept_headers::{id_in, kept_headers};
 use crate::convert::{receipt, request_record};
 use crate::door::Door;
 use crate::error::HttpError;
-use crate::input::{Json, Query, Topic, coding, media_type, topic_name};
+use crate::input::{Json, Query, TopicParam, coding, media_type, topic_name};
 use crate::reply::{self, Reply};
 
 /// The common content types for NDJSON, which has no standard one. Any other type makes the body one message.
@@ -143,7 +143,7 @@ pub struct RecordsQuery {
 /// `POST /topics/{topic}/records`: the body is one message, whatever its type, unless it is NDJSON.
 pub(crate) async fn records(
     door: Door,
-    Topic(topic): Topic,
+    TopicParam(topic): TopicParam,
     Query(query): Query<RecordsQuery>,
     id: IdempotencyKey,
     request: Request,
@@ -194,7 +194,7 @@ pub(crate) async fn records(
 }
 
 /// `HEAD /topics/{topic}/records`: some senders of webhooks check a URL in this way before they accept it.
-pub(crate) async fn probe(door: Door, Topic(topic): Topic) -> Reply {
+pub(crate) async fn probe(door: Door, TopicParam(topic): TopicParam) -> Reply {
     (door.client()).check(Operation::Write, Resource::Topic(&topic))?;
     Ok(Response::default())
 }

@@ -22,7 +22,7 @@ use crate::reply::{self, Reply, to_json};
 const BEGIN: &[u8] = b"{\"messages\":[";
 
 /// The unsent remainder of a page.
-struct Page {
+struct UnsentPage {
     parts: VecDeque<Part>,
     /// The part that is being sent, and the progress within it.
     current: Option<(RecordText, TextPosition)>,
@@ -40,11 +40,11 @@ pub async fn respond(
     messages: Vec<(QueueMessageAnswer<'static>, Option<Delivered>)>,
     next: Option<String>,
 ) -> Reply {
-    let page = Page::new(messages, next)?;
+    let page = UnsentPage::new(messages, next)?;
     let bytes = page.parts.iter().map(Part::bytes).sum();
     let page = door.budget().count(page, bytes).await?;
     let pieces = from_fn(move || {
-        let piece = page.with(Page::next_piece);
+        let piece = page.with(UnsentPage::next_piece);
         piece.ok_or_else(|| door.budget().cut_off()).transpose()
     });
     // Yield between pieces, so that a fast client does not occupy the worker thread for a whole page.
@@ -55,7 +55,7 @@ pub async fn respond(
     reply::encoded(Body::from_stream(pieces))
 }
 
-impl Page {
+impl UnsentPage {
     fn new(
         messages: Vec<(QueueMessageAnswer<'_>, Option<Delivered>)>,
         next: Option<String>,

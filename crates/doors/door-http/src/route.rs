@@ -7,7 +7,7 @@ use axum::routing::{MethodRouter, delete, get, head, post};
 use model::ErrorCode;
 
 use crate::error::HttpError;
-use crate::hosts::Hosts;
+use crate::hosts::AllowedHosts;
 use crate::input::{check_path, check_query, check_transfer};
 use crate::{
     Origin, batches, browse, cors, fetch, groups, index, last, leases, lists, mqtt_names, poll,
@@ -176,7 +176,7 @@ impl RouteTable {
 /// Validates the host, transfer coding, path, query and origin of a request before it is routed.
 pub(crate) fn check(
     request: &Parts,
-    hosts: Option<&Hosts>,
+    hosts: Option<&AllowedHosts>,
     allowed: &[Origin],
 ) -> Result<(), HttpError> {
     hosts.map_or(Ok(()), |hosts| hosts.check(request))?;

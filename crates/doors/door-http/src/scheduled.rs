@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use crate::door::Door;
 use crate::error::HttpError;
-use crate::input::{Query, Topic, topic_name};
+use crate::input::{Query, TopicParam, topic_name};
 use crate::reply::{self, Reply};
 
 #[derive(Debug, Deserialize)]
@@ -25,7 +25,7 @@ pub struct DelayedListQuery {
 /// `GET /topics/{topic}/scheduled`: returns a page of the topic's messages that wait for their delivery time.
 pub(crate) async fn list(
     door: Door,
-    Topic(topic): Topic,
+    TopicParam(topic): TopicParam,
     Query(query): Query<DelayedListQuery>,
 ) -> Reply {
     let after = query.after.as_deref();

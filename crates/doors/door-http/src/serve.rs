@@ -23,7 +23,7 @@ use crate::cors::{self, is_by_link};
 use crate::door::Door;
 use crate::error::HttpError;
 use crate::event_source::{accepts_only_events, as_retry_event};
-use crate::hosts::Hosts;
+use crate::hosts::AllowedHosts;
 use crate::route::RouteTable;
 use crate::ws::mqtt;
 use crate::{BrokerMapListener, HostName, Origin, console, log_in, route};
@@ -77,22 +77,22 @@ impl Default for ServerOptions {
 }
 
 pub fn handler(door: door::Door, routes: RouteTable, options: ServerOptions) -> Arc<dyn Handler> {
-    Arc::new(Routes {
-        hosts: Hosts::new(&options.hosts),
+    Arc::new(HttpHandler {
+        hosts: AllowedHosts::new(&options.hosts),
         router: TowerToHyperService::new(routes.router(&options.origins)),
         door: Door::new(door, routes, options),
     })
 }
 
 #[derive(Clone)]
-struct Routes {
+struct HttpHandler {
     /// The door with the rights of an anonymous client.
     door: Door,
-    hosts: Hosts,
+    hosts: AllowedHosts,
     router: TowerToHyperService<Router>,
 }
 
-impl Handler for Routes {
+impl Handler for HttpHandler {
     fn handle(&self, request: Request, from: &Arc<Connection>) -> BoxFuture<'static, Response> {
         let (mut parts, body) = request.into_parts();
         let label = self.door.routes().label(parts.uri.path());
@@ -156,7 +156,7 @@ impl Handler for Routes {
     }
 }
 
-impl Routes {
+impl HttpHandler {
     fn route(
         &self,
         door: Door,

@@ -23,7 +23,7 @@ use crate::door::Door;
 use crate::error::HttpError;
 use crate::event_source::{EVENTS, accepts_only_events};
 use crate::follow::{FollowQuery, follow};
-use crate::input::{Params, Reader, Topics};
+use crate::input::{Params, Reader, TopicsParam};
 use crate::paced::{PacedResponse, RecordsLostError};
 use crate::poll::multi_topic;
 use crate::record_text::WHOLE_BYTES_MAX;
@@ -40,7 +40,7 @@ static ENCODING: Encoding = Encoding {
 /// Streams topics from `Last-Event-ID`, `cursor` or `from`, or by default from their ends.
 pub(crate) async fn stream(
     door: Door,
-    Topics(topics): Topics,
+    TopicsParam(topics): TopicsParam,
     reader: Reader,
     headers: HeaderMap,
     Params(mut query): Params<FollowQuery>,
@@ -70,12 +70,12 @@ pub(crate) async fn stream(
         }
 
         let subscription = follow(&door, topics, query).await?;
-        let client = Client {
+        let client = StreamClient {
             door,
             connection: reader.connection,
             is_event_source,
         };
-        let begin = Step::Begin(client, subscription);
+        let begin = StreamState::Begin(client, subscription);
         let body = Body::from_stream(Box::pin(stream::unfold(begin, step)));
         reply::plain(StatusCode::OK, EVENTS, body)
     };
@@ -87,15 +87,15 @@ pub(crate) async fn stream(
     Ok(response)
 }
 
-enum Step {
-    Begin(Client, Subscription),
-    Follow(Client, Subscription),
+enum StreamState {
+    Begin(StreamClient, Subscription),
+    Follow(StreamClient, Subscription),
     /// A large record is being sent in chunks.
-    SendLarge(Box<PacedResponse>, Client, Subscription),
+    SendLarge(Box<PacedResponse>, StreamClient, Subscription),
     End,
 }
 
-struct Client {
+struct StreamClient {
     door: Door,
     connection: Arc<Connection>,
     /// True for a browser's `EventSource`. It passes an id to its script only as part of an event, so its stream begins
@@ -103,7 +103,7 @@ struct Client {
     is_event_source: bool,
 }
 
-impl Client {
+impl StreamClient {
     /// Waits for items. Returns false when a heartbeat is due. A half-closed client gets a heartbeat at once, which
     /// reveals whether it has disconnected.
     async fn wait(&self, subscription: &mut Subscription) -> Result<bool, GroupError> {
@@ -116,18 +116,18 @@ impl Client {
 }
 
 /// Returns the next block of events. The stream ends at shutdown and after an error.
-async fn step(mut step: Step) -> Option<(Result<Bytes, RecordsLostError>, Step)> {
+async fn step(mut step: StreamState) -> Option<(Result<Bytes, RecordsLostError>, StreamState)> {
     loop {
         let (block, next) = match step {
-            Step::Begin(client, subscription) => {
+            StreamState::Begin(client, subscription) => {
                 let head = format!("retry: {RETRY_MS}\nid: {}\n\n", subscription.cursor_text());
                 let mut head = head.into_bytes();
                 if client.is_event_source {
                     event(&mut head, "unavailable", None, &unavailable_frame(&[]));
                 }
-                (Bytes::from(head), Step::Follow(client, subscription))
+                (Bytes::from(head), StreamState::Follow(client, subscription))
             }
-            Step::Follow(client, mut subscription) => {
+            StreamState::Follow(client, mut subscription) => {
                 let wait = client.wait(&mut subscription);
                 match client.door.unless_closing(wait).await {
                     Err(_) => return None,
@@ -135,12 +135,12 @@ async fn step(mut step: Step) -> Option<(Result<Bytes, RecordsLostError>, Step)>
                         let mut block = Vec::new();
                         let error = HttpError::from(error).into_body();
                         event(&mut block, "error", None, &error);
-                        (Bytes::from(block), Step::End)
+                        (Bytes::from(block), StreamState::End)
                     }
                     Ok(Ok(true)) => match next_events(&client.door, &mut subscription) {
-                        Events::Small(text) => (text, Step::Follow(client, subscription)),
+                        Events::Small(text) => (text, StreamState::Follow(client, subscription)),
                         Events::Large(paced) => {
-                            step = Step::SendLarge(paced, client, subscription);
+                            step = StreamState::SendLarge(paced, client, subscription);
                             continue;
                         }
                     },
@@ -154,19 +154,22 @@ async fn step(mut step: Step) -> Option<(Result<Bytes, RecordsLostError>, Step)>
                         };
                         let id = id.map(|id| format!("id: {id}\n"));
                         let block = format!(": heartbeat\n{}\n", id.unwrap_or_default());
-                        (Bytes::from(block), Step::Follow(client, subscription))
+                        (
+                            Bytes::from(block),
+                            StreamState::Follow(client, subscription),
+                        )
                     }
                 }
             }
-            Step::SendLarge(mut paced, client, subscription) => match paced.next().await {
-                Some(Ok(block)) => (block, Step::SendLarge(paced, client, subscription)),
-                Some(Err(lost)) => return Some((Err(lost), Step::End)),
+            StreamState::SendLarge(mut paced, client, subscription) => match paced.next().await {
+                Some(Ok(block)) => (block, StreamState::SendLarge(paced, client, subscription)),
+                Some(Err(lost)) => return Some((Err(lost), StreamState::End)),
                 None => {
-                    step = Step::Follow(client, subscription);
+                    step = StreamState::Follow(client, subscription);
                     continue;
                 }
             },
-            Step::End => return None,
+            StreamState::End => return None,
         };
 
         return Some((Ok(block), next));

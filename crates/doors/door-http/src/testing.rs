@@ -8,7 +8,7 @@ use model::{PartitionIndex, Timestamp, TopicName};
 use serde::de::DeserializeOwned;
 
 use crate::error::HttpError;
-use crate::hosts::Hosts;
+use crate::hosts::AllowedHosts;
 use crate::input::{
     FirstReleaseClient, NoQuery, coding, media_type, parse_json, read_query, topic_name,
 };
@@ -103,7 +103,7 @@ pub fn read_head(
     }
     let (mut parts, ()) = request.into_parts();
     drop(log_in::take_token(&mut parts.uri));
-    let hosts = Hosts::new(&["node-3.example".parse().ok()?, "*.test".parse().ok()?]);
+    let hosts = AllowedHosts::new(&["node-3.example".parse().ok()?, "*.test".parse().ok()?]);
     let allowed = ["https://app.example".parse().ok()?];
     route::check(&parts, Some(&hosts), &allowed).ok()?;
     Some(

@@ -33,7 +33,7 @@ use crate::convert::{popped_gap, popped_record, unavailable_frame};
 use crate::door::Door;
 use crate::error::HttpError;
 use crate::follow::{FollowQuery, follow};
-use crate::input::{Query, Topics};
+use crate::input::{Query, TopicsParam};
 use crate::paced::PacedResponse;
 use crate::publish::AnyReceipt;
 use crate::record_text::WHOLE_BYTES_MAX;
@@ -68,7 +68,7 @@ static ENCODING: Encoding = Encoding {
 
 pub(crate) async fn socket(
     door: Door,
-    Topics(topics): Topics,
+    TopicsParam(topics): TopicsParam,
     Query(query): Query<FollowQuery>,
     Extension(connection): Extension<Arc<Connection>>,
     handshake: Handshake,

@@ -19,7 +19,7 @@ pub(crate) const RESOURCE_BYTES: usize = 16 << 10;
 
 /// A setting as a response shows it.
 #[derive(Debug, Clone)]
-pub(crate) struct Entry {
+pub(crate) struct ConfigEntry {
     pub(crate) value: SourcedValue,
     /// The value that this one overrides, or the broker setting that it comes from.
     pub(crate) inherited: Option<SourcedValue>,
@@ -32,12 +32,12 @@ pub(crate) struct Entry {
 pub(crate) struct SourcedValue {
     pub(crate) name: &'static str,
     pub(crate) text: StrBytes,
-    pub(crate) source: Source,
+    pub(crate) source: ConfigSource,
 }
 
 /// The origin of a value, with Kafka's code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Source {
+pub(crate) enum ConfigSource {
     Topic = 1,
     /// An option of the node.
     Node = 4,

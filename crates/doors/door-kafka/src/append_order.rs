@@ -42,12 +42,17 @@ pub(crate) struct AppendOrder {
 /// The header fields that distinguish a retry from a later batch.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum OrderingMark {
-    Idempotent { start: Position, end: Position },
-    Plain { checksum: [u8; 4] },
+    Idempotent {
+        start: ProducerPosition,
+        end: ProducerPosition,
+    },
+    Plain {
+        checksum: [u8; 4],
+    },
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Position {
+pub(crate) struct ProducerPosition {
     /// The producer's id and epoch.
     pub(crate) producer: (i64, i16),
     pub(crate) sequence: Sequence,
@@ -67,7 +72,7 @@ pub(crate) struct AppendTicket<'a> {
 #[derive(Debug, Clone, Copy)]
 enum Refusal {
     /// An idempotent producer's batches have been refused up to this position.
-    UpTo(Position),
+    UpTo(ProducerPosition),
     Redirect {
         checksum: [u8; 4],
         first: Instant,
@@ -188,7 +193,7 @@ mod tests {
     use super::*;
 
     fn numbered(number: u32) -> OrderingMark {
-        let at = |number| Position {
+        let at = |number| ProducerPosition {
             producer: (7, 0),
             sequence: Sequence::ZERO.wrapping_add(number),
         };

@@ -49,7 +49,7 @@ pub struct ConfiguredHosts {
 
 /// The address at which a client has reached this node.
 #[derive(Debug)]
-pub(crate) struct UsedAddress {
+pub(crate) struct DialedAddress {
     host: String,
     port: u16,
     /// True if the configured address of the client port takes precedence.
@@ -64,7 +64,7 @@ impl ConfiguredHosts {
         port: Port,
         local: SocketAddr,
         tls_server_name: Option<&str>,
-    ) -> UsedAddress {
+    ) -> DialedAddress {
         let ip = local.ip().to_canonical();
         let bound = match port {
             Port::Main => self.of_main_port.as_deref(),
@@ -74,7 +74,7 @@ impl ConfiguredHosts {
         // A client on loopback may be connected through a tunnel, and may be unable to reach the advertised host.
         let advertised = advertised.filter(|host| !ip.is_loopback() && !is_loopback(host));
         let name = tls_server_name.or(advertised).or(bound);
-        UsedAddress {
+        DialedAddress {
             host: name.map_or_else(|| ip.to_string(), str::to_owned),
             port: local.port(),
             is_overridden: port == Port::Main && self.is_main_address_fixed,

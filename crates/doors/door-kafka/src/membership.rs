@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use broker::{
-    ClassicError, GroupError, OffsetError, Operation, PartitionMap, PartitionSet, Resource,
+    ClassicGroupError, GroupError, OffsetError, Operation, PartitionMap, PartitionSet, Resource,
 };
 use bytes::Bytes;
 use groups::{Assignment, Error, GroupName, InstanceId, MemberFence, MemberId};
@@ -140,16 +140,16 @@ pub(crate) fn readable_topics(
 pub(crate) async fn unless_closing<T>(
     cx: &Context,
     group: &GroupId,
-    request: impl Future<Output = Result<T, ClassicError>>,
-) -> Result<Result<T, ClassicError>, ResponseError> {
+    request: impl Future<Output = Result<T, ClassicGroupError>>,
+) -> Result<Result<T, ClassicGroupError>, ResponseError> {
     let finished = at_coordinator(cx, group, cx.door.unless_closing(request)).await?;
     finished.map_err(|_| ResponseError::NotCoordinator)
 }
 
-pub fn classic_code(error: ClassicError) -> ResponseError {
+pub fn classic_code(error: ClassicGroupError) -> ResponseError {
     match error {
-        ClassicError::Failed(error) => group_code(&error),
-        ClassicError::Refused(error) => refusal_code(&error),
+        ClassicGroupError::Failed(error) => group_code(&error),
+        ClassicGroupError::Refused(error) => refusal_code(&error),
     }
 }
 

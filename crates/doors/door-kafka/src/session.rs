@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use self::login::Login;
 pub(crate) use self::login::{Failure, Mechanism};
 use crate::append_order::AppendOrder;
-use crate::brokers::UsedAddress;
+use crate::brokers::DialedAddress;
 use crate::cut_off::IsolationMonitor;
 use crate::fetch_turn::FetchRotation;
 use crate::limits::{CLIENT_ID_BYTES_MAX, CLIENT_ID_CHARS_MAX, REQUEST_BYTES_BEFORE_LOGIN_MAX};
@@ -30,7 +30,7 @@ pub struct Session {
     pub(crate) connection: Connection,
     pub(crate) port: Port,
     pub(crate) apis: ApiTable,
-    pub(crate) used_address: UsedAddress,
+    pub(crate) used_address: DialedAddress,
     pub(crate) redirects: LeaderRedirects,
     pub(crate) referrals: ReadReplicaReferrals,
     pub(crate) appends: AppendOrder,
@@ -64,7 +64,7 @@ impl Session {
     pub(crate) fn open(
         service: &KafkaService,
         connection: Connection,
-        used_address: UsedAddress,
+        used_address: DialedAddress,
     ) -> Arc<Self> {
         let door = &service.kafka.door;
         connection.activity.set_protocol("kafka");

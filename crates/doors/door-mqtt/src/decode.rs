@@ -12,9 +12,9 @@ use rmqtt_codec::{v3, v5};
 use tokio_util::codec::Decoder as _;
 
 pub(crate) use self::connect::{ConnectPacket, decode_connect, version_of};
-use self::message::{Aliases, check_texts, qos};
+use self::message::{TopicAliases, check_texts, qos};
 use crate::fault::{INVALID_FILTER, MALFORMED, PROTOCOL_ERROR, ProtocolFault};
-use crate::frame::{Fields, Frame, Version};
+use crate::frame::{FieldReader, FixedHeader, Version};
 
 pub(crate) const PUBLISH: u8 = 0x30;
 const SUBSCRIBE: u8 = 0x82;
@@ -36,7 +36,7 @@ pub(crate) struct Decoder {
     /// gets No Local and Retain As Published, which it would request in MQTT 5.
     is_bridge: bool,
     is_persistent: bool,
-    aliases: Aliases,
+    aliases: TopicAliases,
 }
 
 /// Decodes the bytes of a whole connection, and returns the number of valid packets. For fuzzing.
@@ -44,7 +44,7 @@ pub fn decode_stream(bytes: &[u8]) -> usize {
     let mut input = BytesMut::from(bytes);
     let mut decoder = None::<Decoder>;
     let mut count = 0;
-    while let Some(frame) = Frame::parse(&input)
+    while let Some(frame) = FixedHeader::parse(&input)
         .ok()
         .flatten()
         .filter(|it| it.bytes <= input.len())
@@ -71,14 +71,14 @@ impl Decoder {
                 .connect
                 .expiry
                 .is_none_or(SessionExpiry::is_persistent),
-            aliases: Aliases::default(),
+            aliases: TopicAliases::default(),
         }
     }
 
     /// Removes and decodes the complete packet at the start of `input`.
     pub(crate) fn decode(
         &mut self,
-        frame: Frame,
+        frame: FixedHeader,
         input: &mut BytesMut,
     ) -> Result<Packet, ProtocolFault> {
         self.check_frame(frame, input)?;
@@ -92,7 +92,7 @@ impl Decoder {
         self.aliases.bytes()
     }
 
-    fn check_frame(&self, mut frame: Frame, input: &mut [u8]) -> Result<(), ProtocolFault> {
+    fn check_frame(&self, mut frame: FixedHeader, input: &mut [u8]) -> Result<(), ProtocolFault> {
         let is_version_5 = self.version == Version::V5;
         // MQTT 3.1 also sets the DUP flag on a retransmitted PUBREL, SUBSCRIBE or UNSUBSCRIBE, so clear it.
         if let (Version::V31, Some(first @ (0x6A | 0x8A | 0xAA))) =
@@ -114,7 +114,7 @@ impl Decoder {
                     .sized()
                     .and_then(|_| body.take(id_bytes))
                     .and_then(|_| body.properties());
-                properties.and_then(Fields::raise_zero_expiry);
+                properties.and_then(FieldReader::raise_zero_expiry);
                 true
             }
             _ => true,
@@ -253,7 +253,7 @@ fn filter(text: &str) -> Result<Filter, ProtocolFault> {
 }
 
 /// Checks that an MQTT 3 SUBSCRIBE sets no reserved bits: the byte after each filter must hold only the QoS.
-fn has_no_reserved_options(mut body: Fields<'_>) -> Option<()> {
+fn has_no_reserved_options(mut body: FieldReader<'_>) -> Option<()> {
     body.take(2)?;
     while !body.0.is_empty() {
         body.sized()?;

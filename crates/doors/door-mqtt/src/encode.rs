@@ -14,7 +14,7 @@ use tokio_util::codec::Encoder as _;
 
 use crate::decode::PUBLISH;
 use crate::fault::{self, ProtocolFault};
-use crate::frame::{Frame, Version, put_header};
+use crate::frame::{FixedHeader, Version, put_header};
 
 /// The version and the limits that a client has stated in CONNECT.
 #[derive(Debug, Clone, Copy)]
@@ -361,7 +361,7 @@ fn put_head_with_properties(to: &mut BytesMut, outgoing: &OutboundPublish, time:
     let encoded = v5::Codec::default().encode(v5::Packet::Publish(Box::new(publish)), &mut head);
     // The codec would copy the payload, which all subscribers share. So the packet is encoded without the payload, and
     // only its header is rewritten, with a length that includes the payload.
-    if let (Ok(()), Ok(Some(frame))) = (encoded, Frame::parse(&head)) {
+    if let (Ok(()), Ok(Some(frame))) = (encoded, FixedHeader::parse(&head)) {
         put_header(
             to,
             frame.first_byte,

@@ -1,5 +1,5 @@
 //! Finds the boundaries of packets and of their fields. The codec gets only complete packets, because it would reserve memory for
-//! any announced length. [`Fields`] is used for the checks that the codec lacks.
+//! any announced length. [`FieldReader`] is used for the checks that the codec lacks.
 
 use bytes::{BufMut as _, BytesMut};
 
@@ -15,7 +15,7 @@ pub(crate) enum Version {
 
 /// A fixed header (section 2.1.1).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Frame {
+pub(crate) struct FixedHeader {
     pub(crate) first_byte: u8,
     pub(crate) header_bytes: usize,
     /// The size of the whole packet, including the fixed header.
@@ -24,9 +24,9 @@ pub(crate) struct Frame {
 
 /// A cursor over the body of a packet. Each method returns `None` if the body ends in the middle of the field.
 #[derive(Debug)]
-pub(crate) struct Fields<'a>(pub(crate) &'a mut [u8]);
+pub(crate) struct FieldReader<'a>(pub(crate) &'a mut [u8]);
 
-impl Frame {
+impl FixedHeader {
     /// Parses the fixed header at the start of `input`. Returns `None` if the header has not arrived completely.
     pub(crate) fn parse(input: &[u8]) -> Result<Option<Self>, ProtocolFault> {
         let Some((first_byte, rest)) = input.split_first() else {
@@ -55,8 +55,8 @@ impl Frame {
         self.header_bytes == 2 || self.body_bytes() >> (7 * (self.header_bytes - 2)) > 0
     }
 
-    pub(crate) fn body(self, input: &mut [u8]) -> Fields<'_> {
-        Fields(
+    pub(crate) fn body(self, input: &mut [u8]) -> FieldReader<'_> {
+        FieldReader(
             input
                 .get_mut(self.header_bytes..self.bytes)
                 .unwrap_or_default(),
@@ -64,7 +64,7 @@ impl Frame {
     }
 }
 
-impl<'a> Fields<'a> {
+impl<'a> FieldReader<'a> {
     pub(crate) fn take(&mut self, count: usize) -> Option<&'a mut [u8]> {
         self.0.split_off_mut(..count)
     }

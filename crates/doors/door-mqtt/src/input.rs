@@ -12,7 +12,7 @@ use memory::{Reservation, UploadReservation};
 use tokio::io::{AsyncRead, ReadBuf};
 
 use crate::fault::{BUSY, ProtocolFault, TOO_LARGE};
-use crate::frame::Frame;
+use crate::frame::FixedHeader;
 
 const READ_BYTES: usize = 8 << 10;
 /// The number of bytes that need no memory reservation, both for a partly received packet and for the packets that wait
@@ -51,8 +51,8 @@ impl Input {
     }
 
     /// Returns the next packet's frame if the buffer has all of it. The caller must remove the packet.
-    pub(crate) fn next_frame(&mut self) -> Result<Option<Frame>, ProtocolFault> {
-        let Some(frame) = Frame::parse(&self.buffer)? else {
+    pub(crate) fn next_frame(&mut self) -> Result<Option<FixedHeader>, ProtocolFault> {
+        let Some(frame) = FixedHeader::parse(&self.buffer)? else {
             if self.buffer.is_empty() {
                 self.buffer = BytesMut::new();
             }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use door::Door;
-use listener::{Clients, Connection, LimitError, Service, Stream};
+use listener::{ClientKinds, Connection, LimitError, Service, Stream};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use crate::connection::{self, Transport};
@@ -79,8 +79,8 @@ impl Service for MqttDoor {
         handshake::refusal(why, received)
     }
 
-    fn clients(&self) -> Clients {
-        Clients::Mqtt
+    fn clients(&self) -> ClientKinds {
+        ClientKinds::Mqtt
     }
 }
 

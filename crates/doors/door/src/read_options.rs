@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker::{
-    MultiPollRequest, MultiReadStart, NodeError, NodeSyntax, PollRequest, ReadOrder, ReadRequest,
+    MultiPollRequest, MultiReadStart, NodeError, NodeIdSyntax, PollRequest, ReadOrder, ReadRequest,
     TopicSet,
 };
 use model::NodeId;
@@ -75,7 +75,7 @@ impl ReadOptions {
 
 impl Door {
     pub fn resolve_node(&self, node: Option<impl ToString>) -> Result<Option<NodeId>, NodeError> {
-        let resolve = |node: String| self.client().resolve_node(&node, NodeSyntax::Lenient);
+        let resolve = |node: String| self.client().resolve_node(&node, NodeIdSyntax::Lenient);
         node.map(|it| resolve(it.to_string())).transpose()
     }
 

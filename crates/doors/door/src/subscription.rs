@@ -26,7 +26,7 @@ pub use self::chunk::Encoding;
 pub(crate) use self::feed::Feeds;
 use self::feed::Subscriber;
 use self::page::{Position, TopicRun};
-use self::source::Source;
+use self::source::PollTemplate;
 use crate::{Door, ReadOptions, ReaderMemory};
 
 /// Above this number of partitions, cursors are long, so only the last of the records that were read together carries a
@@ -39,7 +39,7 @@ const OVERHEAD_BYTES: usize = 128;
 #[derive(Debug)]
 pub struct Subscription {
     door: Door,
-    source: Source,
+    source: PollTemplate,
     filter: Option<Box<KeyFilter>>,
     /// The registration with the topic's shared feed. Only an unfiltered read of one whole topic, outside a group, has
     /// one.
@@ -139,7 +139,7 @@ impl Subscription {
             max_records: 0,
             wait: Duration::ZERO,
         };
-        let source = Source::Topic(poll, options);
+        let source = PollTemplate::Topic(poll, options);
         Ok(Self::new(door, slot, source, Position::One(cursor)))
     }
 
@@ -156,7 +156,7 @@ impl Subscription {
             let resolved = door.client().poll_topics((*poll).clone()).await?;
             poll.start = MultiReadStart::At(ReadStart::Earliest);
             let cursor = Position::several(resolved.cursor);
-            Ok(Self::new(door, slot, Source::Topics(poll), cursor))
+            Ok(Self::new(door, slot, PollTemplate::Topics(poll), cursor))
         })
     }
 
@@ -172,10 +172,10 @@ impl Subscription {
             TopicSelection::One(_) => Position::One(Cursor::awaiting()),
             TopicSelection::Several(_) => Position::Unknown,
         };
-        Self::new(door, slot, Source::member(topics, member), cursor)
+        Self::new(door, slot, PollTemplate::member(topics, member), cursor)
     }
 
-    fn new(door: &Door, slot: ReaderSlot, source: Source, cursor: Position) -> Self {
+    fn new(door: &Door, slot: ReaderSlot, source: PollTemplate, cursor: Position) -> Self {
         Self {
             door: door.clone(),
             assignment: source.session_timeout().map(|_| Assignment::default()),

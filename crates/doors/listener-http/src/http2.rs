@@ -29,7 +29,7 @@ use system::panics::contain;
 use tokio::time::{Interval, MissedTickBehavior, interval, sleep, timeout};
 
 pub use self::filter::FrameFilter;
-use self::requests::Requests;
+use self::requests::RequestTracker;
 pub use self::requests::StreamingSlot;
 pub use self::response::BodyProducer;
 use self::response::Chunk;
@@ -70,7 +70,7 @@ async fn run(
     connection.enter(Phase::Upgraded);
     let limits = connection.listener.limits();
 
-    let requests = Requests::new();
+    let requests = RequestTracker::new();
     let meter = Arc::new(TrafficMeter::default());
     let transport = Transport::new(socket, Arc::clone(&meter));
     let mut h2 = builder(limits).handshake(transport).await?;
@@ -173,7 +173,7 @@ struct Server<'a> {
     sweeps: Interval,
     handler: Arc<dyn Handler>,
     connection: &'a Arc<Connection>,
-    requests: &'a Requests,
+    requests: &'a RequestTracker,
     meter: &'a TrafficMeter,
 }
 

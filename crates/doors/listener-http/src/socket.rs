@@ -10,7 +10,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use listener::{Limits, Stream, Timer};
+use listener::{LazyTimer, Limits, Stream};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 
 use crate::Protocol;
@@ -24,7 +24,7 @@ pub(crate) struct Socket {
     ahead: Vec<u8>,
     /// The phase for which the read timer runs.
     timed: Phase,
-    read_timer: Timer,
+    read_timer: LazyTimer,
 
     half_closed: HalfCloseDetector,
 }
@@ -33,7 +33,7 @@ impl Socket {
     /// Creates a socket. It is boxed, because each nested future that takes it by value would otherwise reserve its
     /// full size.
     pub(crate) fn new(stream: Stream, connection: listener::Connection) -> Box<Self> {
-        let mut read_timer = Timer::default();
+        let mut read_timer = LazyTimer::default();
         let timeout = connection.listener.limits().header_timeout;
         read_timer.start(timeout.saturating_sub(connection.opened.elapsed()));
 

@@ -17,9 +17,9 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::log_limit::LogLimit;
 use crate::refusal::ConnectionRejecter;
 use crate::registry::{Activity, Registry};
-use crate::slots::{Slot, SlotKind, Slots};
+use crate::slots::{ConnectionSlot, ConnectionSlots, SlotKind};
 use crate::transport::Transport;
-use crate::{Clients, Connection, LimitError, Limits, Service, Stream, Tls, TransportOptions};
+use crate::{ClientKinds, Connection, LimitError, Limits, Service, Stream, Tls, TransportOptions};
 
 const RETRY_DELAY: Duration = Duration::from_millis(50);
 /// Maximum number of queued connections to refuse before the loop reopens its spare descriptor.
@@ -39,7 +39,7 @@ pub struct Listener(Arc<ListenerState>);
 struct ListenerState {
     limits: Limits,
     transport: TransportOptions,
-    slots: Arc<Slots>,
+    slots: Arc<ConnectionSlots>,
     registry: Registry,
     started: Instant,
     closing: watch::Sender<bool>,
@@ -71,7 +71,7 @@ impl Listener {
         Self(Arc::new(ListenerState {
             limits,
             transport,
-            slots: Slots::new(&limits),
+            slots: ConnectionSlots::new(&limits),
             registry: Registry::default(),
             started: Instant::now(),
             closing: watch::Sender::new(false),
@@ -231,9 +231,9 @@ impl Listener {
         let mqtt = || slots.take(SlotKind::Mqtt);
         let clients = service.clients();
         let (slot, connections_max) = match clients {
-            Clients::Ordinary => (ordinary(), limits.connections_max),
-            Clients::Mqtt => (mqtt(), limits.mqtt_connections_max),
-            Clients::Mixed => (ordinary().or_else(mqtt), limits.connections_max),
+            ClientKinds::Ordinary => (ordinary(), limits.connections_max),
+            ClientKinds::Mqtt => (mqtt(), limits.mqtt_connections_max),
+            ClientKinds::Mixed => (ordinary().or_else(mqtt), limits.connections_max),
         };
 
         let full = LimitError::Connections(connections_max);
@@ -278,8 +278,8 @@ impl Listener {
         self,
         transport: Transport,
         mut client: SocketAddr,
-        clients: Clients,
-        slot: Slot,
+        clients: ClientKinds,
+        slot: ConnectionSlot,
         handshake_timeout: Duration,
     ) -> Option<(Stream, Connection)> {
         if let Some(tcp) = transport.tcp() {

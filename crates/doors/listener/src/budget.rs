@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use memory::{Evictable, Memory, PoolFull, Reservation, UploadReservation};
+use memory::{Evictable, MemoryPools, PoolFull, Reservation, UploadReservation};
 use tokio::sync::Semaphore;
 use tokio::task::JoinError;
 
@@ -35,8 +35,8 @@ const RESPONSE_WAIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// One user's access to the node's memory. See [`memory::Pool`] for how users share it.
 #[derive(Debug)]
 pub struct Budget {
-    node: Arc<NodeState>,
-    memory: Memory,
+    node: Arc<NodeResources>,
+    memory: MemoryPools,
     responses_waiting: Semaphore,
     /// Limits this user's concurrent decompressions. It has as many permits as the node-wide semaphore. So this user
     /// cannot build up a long queue there, and another user waits behind at most one of its decompressions per CPU.
@@ -44,7 +44,7 @@ pub struct Budget {
 }
 
 #[derive(Debug)]
-struct NodeState {
+struct NodeResources {
     listener: Listener,
     processors: usize,
     /// Limits the number of finished responses that wait for a memory reservation, across all users. It has twice as
@@ -59,19 +59,19 @@ impl Budget {
     /// Creates the node's memory pools, and returns the budget that all clients share in a cluster without users.
     pub fn new(listener: &Listener) -> Self {
         let processors = available_parallelism().map_or(1, NonZero::get);
-        let node = NodeState {
+        let node = NodeResources {
             listener: listener.clone(),
             processors,
             responses_waiting: Semaphore::new(2 * RESPONSES_WAITING_MAX),
             decompressions: Arc::new(Semaphore::new(processors)),
             turns: ResponseScheduler::default(),
         };
-        Self::of(Arc::new(node), Memory::new(listener.limits().memory))
+        Self::of(Arc::new(node), MemoryPools::new(listener.limits().memory))
     }
 
     /// Returns a budget for a new user, which draws on the same memory pools as this one.
     pub fn for_user(&self) -> Arc<Self> {
-        let memory = Memory {
+        let memory = MemoryPools {
             requests: self.memory.requests.for_user(),
             answers: self.memory.answers.for_user(),
             ..self.memory
@@ -79,7 +79,7 @@ impl Budget {
         Arc::new(Self::of(Arc::clone(&self.node), memory))
     }
 
-    pub const fn memory(&self) -> &Memory {
+    pub const fn memory(&self) -> &MemoryPools {
         &self.memory
     }
 
@@ -204,7 +204,7 @@ impl Budget {
         self.node.listener.limits()
     }
 
-    fn of(node: Arc<NodeState>, memory: Memory) -> Self {
+    fn of(node: Arc<NodeResources>, memory: MemoryPools) -> Self {
         Self {
             responses_waiting: Semaphore::new(RESPONSES_WAITING_MAX),
             decompressions: Semaphore::new(node.processors),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quota::{Quota, Tenant};
 
-use crate::{Activity, Timer};
+use crate::{Activity, LazyTimer};
 
 /// The longest single pause. It is shorter than every protocol timeout.
 pub const PAUSE_MAX: Duration = Duration::from_secs(1);
@@ -22,7 +22,7 @@ pub(crate) struct Pacer {
     /// and write.
     tenant: Tenant,
     tenant_changes: u32,
-    pause: Timer,
+    pause: LazyTimer,
 }
 
 impl Pacer {
@@ -31,7 +31,7 @@ impl Pacer {
             rate,
             tenant: Tenant::default(),
             tenant_changes: 0,
-            pause: Timer::default(),
+            pause: LazyTimer::default(),
         }
     }
 

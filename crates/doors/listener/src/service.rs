@@ -9,7 +9,7 @@ use std::time::Duration;
 use tls::Subject;
 use tokio::time::Instant;
 
-use crate::slots::{Slot, SlotKind};
+use crate::slots::{ConnectionSlot, SlotKind};
 use crate::{Activity, LimitError, Listener, Stream};
 
 /// A protocol that a [`Listener`] serves. The listener runs each connection in its own task.
@@ -48,14 +48,14 @@ pub trait Service: Send + Sync + 'static {
     }
 
     /// Returns the kinds of clients that the service accepts. This decides which kind of slot a new connection takes.
-    fn clients(&self) -> Clients {
-        Clients::Ordinary
+    fn clients(&self) -> ClientKinds {
+        ClientKinds::Ordinary
     }
 }
 
 /// The kinds of clients on a port. MQTT clients have their own connection limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Clients {
+pub enum ClientKinds {
     Ordinary,
     /// The service calls [`Connection::count_as_mqtt`] for each connection.
     Mqtt,
@@ -77,7 +77,7 @@ pub struct Connection {
     /// The subject of the client certificate, verified in the TLS handshake.
     pub certificate: Option<Subject>,
     pub activity: Arc<Activity>,
-    pub(crate) slot: Slot,
+    pub(crate) slot: ConnectionSlot,
 }
 
 impl Connection {

@@ -13,7 +13,7 @@ use tokio::time::{timeout, timeout_at};
 use crate::proxy_protocol::report_refusal;
 use crate::refusal::RECEIVED_BYTES_MAX;
 use crate::slots::SlotKind;
-use crate::{Clients, Connection, LimitError, Service, Stream, TLS_HANDSHAKE};
+use crate::{ClientKinds, Connection, LimitError, Service, Stream, TLS_HANDSHAKE};
 
 /// The largest first byte of a binary request. Such a request starts with its length as a big-endian 32-bit number, so
 /// this allows lengths below 48 MiB.
@@ -164,11 +164,11 @@ impl<T: Service, B: Service, M: Service> Service for SharedPort<T, B, M> {
         Some(self.text.lifetime_max()?.max(others))
     }
 
-    fn clients(&self) -> Clients {
+    fn clients(&self) -> ClientKinds {
         match self.mqtt.clients() {
-            Clients::Ordinary => Clients::Ordinary,
-            Clients::Mqtt if self.is_for_mqtt => Clients::Mqtt,
-            Clients::Mqtt | Clients::Mixed => Clients::Mixed,
+            ClientKinds::Ordinary => ClientKinds::Ordinary,
+            ClientKinds::Mqtt if self.is_for_mqtt => ClientKinds::Mqtt,
+            ClientKinds::Mqtt | ClientKinds::Mixed => ClientKinds::Mixed,
         }
     }
 }

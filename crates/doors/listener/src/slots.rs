@@ -14,7 +14,7 @@ use crate::Limits;
 const MQTT_TLS_WEIGHT: usize = 3;
 
 #[derive(Debug)]
-pub(crate) struct Slots {
+pub(crate) struct ConnectionSlots {
     ordinary_max: usize,
     mqtt_max: usize,
     sockets_max: usize,
@@ -23,8 +23,8 @@ pub(crate) struct Slots {
 
 /// One connection's place within the limits. Dropping it frees the place.
 #[derive(Debug)]
-pub(crate) struct Slot {
-    slots: Arc<Slots>,
+pub(crate) struct ConnectionSlot {
+    slots: Arc<ConnectionSlots>,
     kind: Mutex<SlotKind>,
 }
 
@@ -46,7 +46,7 @@ struct Counts {
     reserve: usize,
 }
 
-impl Slots {
+impl ConnectionSlots {
     pub(crate) fn new(limits: &Limits) -> Arc<Self> {
         Arc::new(Self {
             ordinary_max: limits.connections_max,
@@ -56,8 +56,8 @@ impl Slots {
         })
     }
 
-    pub(crate) fn take(self: &Arc<Self>, kind: SlotKind) -> Option<Slot> {
-        self.exchange(None, kind).then(|| Slot {
+    pub(crate) fn take(self: &Arc<Self>, kind: SlotKind) -> Option<ConnectionSlot> {
+        self.exchange(None, kind).then(|| ConnectionSlot {
             slots: Arc::clone(self),
             kind: Mutex::new(kind),
         })
@@ -122,7 +122,7 @@ impl Slots {
     }
 }
 
-impl Slot {
+impl ConnectionSlot {
     /// Exchanges the slot for one of this kind. Returns false, and keeps the old one, if none is free.
     pub(crate) fn change_to(&self, new: SlotKind) -> bool {
         let mut kind = self.kind.lock();
@@ -140,7 +140,7 @@ impl Slot {
     }
 }
 
-impl Drop for Slot {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         let kind = *self.kind.get_mut();
         self.slots.taken.send_modify(|taken| *taken.of(kind) -= 1);
@@ -167,8 +167,8 @@ mod tests {
     use super::SlotKind::{Mqtt, MqttWithTls, Ordinary, Reserve};
     use super::*;
 
-    fn slots() -> Arc<Slots> {
-        Slots::new(&Limits {
+    fn slots() -> Arc<ConnectionSlots> {
+        ConnectionSlots::new(&Limits {
             connections_max: 2,
             mqtt_connections_max: 4,
             sockets_max: 5,

@@ -23,7 +23,7 @@ use tokio::time::Sleep;
 use crate::pacing::Pacer;
 use crate::proxy_protocol::is_header_next;
 use crate::transport::{Io, Transport};
-use crate::{Activity, Listener, Timer};
+use crate::{Activity, LazyTimer, Listener};
 
 /// Limits on how long a closing connection discards input, and on how many bytes. Discarding is needed because many
 /// clients read an error response only after they have sent their whole request.
@@ -37,7 +37,7 @@ pub struct Stream {
     transport: Transport,
     listener: Listener,
     activity: Arc<Activity>,
-    write_timer: Timer,
+    write_timer: LazyTimer,
     reads: Pacer,
     writes: Pacer,
     linger: Option<Box<LingeringClose>>,
@@ -61,7 +61,7 @@ impl Stream {
             transport,
             listener,
             activity,
-            write_timer: Timer::default(),
+            write_timer: LazyTimer::default(),
             reads: Pacer::new(Quota::BytesInPerSecond),
             writes: Pacer::new(Quota::BytesOutPerSecond),
             linger: None,

@@ -9,9 +9,9 @@ use tokio::time::{Instant, Sleep};
 
 /// A timer that allocates only while it runs.
 #[derive(Debug, Default)]
-pub struct Timer(Option<Pin<Box<Sleep>>>);
+pub struct LazyTimer(Option<Pin<Box<Sleep>>>);
 
-impl Timer {
+impl LazyTimer {
     pub fn start(&mut self, time: Duration) {
         match &mut self.0 {
             Some(sleep) => sleep.as_mut().reset(Instant::now() + time),

@@ -11,9 +11,9 @@ use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 use tokio_rustls::{TlsAcceptor, rustls};
 
-use crate::slots::Slot;
+use crate::slots::ConnectionSlot;
 use crate::stream::linger;
-use crate::{Clients, Listener, TrustedProxy, is_trusted, proxy_protocol};
+use crate::{ClientKinds, Listener, TrustedProxy, is_trusted, proxy_protocol};
 
 /// The first byte that a TLS client sends: the content type of a handshake record.
 pub const TLS_HANDSHAKE: u8 = 0x16;
@@ -83,9 +83,9 @@ impl Transport {
     pub(crate) async fn accept(
         mut tcp: TcpStream,
         client: &mut SocketAddr,
-        clients: Clients,
+        clients: ClientKinds,
         listener: &Listener,
-        slot: &Slot,
+        slot: &ConnectionSlot,
     ) -> io::Result<Self> {
         let options = listener.transport_options();
         if is_trusted(&options.proxies, client.ip()) {
@@ -106,7 +106,7 @@ impl Transport {
         }
 
         let mut config = tls.server.config();
-        if clients == Clients::Mqtt {
+        if clients == ClientKinds::Mqtt {
             // Do not offer HTTP/2. A browser may otherwise choose it for a WebSocket, but this port supports the
             // upgrade only on HTTP/1.1.
             Arc::make_mut(&mut config)

@@ -7,7 +7,7 @@ use hark_client::Request;
 use http_api::{
     Acl, EffectName, IMPORT_ENTRIES_MAX, ImportAnswer, ImportRequest, ImportedUser, SecretText,
 };
-use login::mosquitto::{File, ImportDiagnostic, ImportedAccess, Settings, Severity, UserEntry};
+use login::mosquitto::{FileKind, ImportDiagnostic, ImportedAccess, Settings, Severity, UserEntry};
 use login::{AclEntry, Effect};
 use model::ErrorCode;
 use serde::Serialize;
@@ -216,8 +216,8 @@ fn print_remarks(args: &ImportArgs, remarks: &mut [ImportDiagnostic]) {
     } in remarks
     {
         let path = match line.file {
-            File::Passwords => &args.passwords,
-            File::Acl => &args.acl,
+            FileKind::Passwords => &args.passwords,
+            FileKind::Acl => &args.acl,
         };
         let label = match severity {
             Severity::Note => "note",

@@ -7,7 +7,7 @@ use clap::builder::BoolishValueParser;
 use hark_client::{Access, CallError, Client, Request};
 use http_api::HealthAnswer;
 use node::ListenAddress;
-use serve::ProcessPorts;
+use serve::ListeningPorts;
 use terminal::context::{SERVER_DEFAULT, SERVER_DEFAULT_WITH_TLS, block_on};
 use terminal::exit::{Failure, Outcome};
 use terminal::output::Out;
@@ -37,7 +37,7 @@ pub(crate) struct ReadyArgs {
     pid: Option<u32>,
 }
 
-enum Target {
+enum ProbeTarget {
     Server(Client),
     /// The local node from the settings: its plaintext URL and its TLS URL.
     Own([String; 2]),
@@ -50,12 +50,12 @@ pub(crate) fn run(args: &ReadyArgs, settings: &Settings, http: Option<&ListenAdd
     let own = args.http.as_ref().or(http);
     let defaults = [SERVER_DEFAULT, SERVER_DEFAULT_WITH_TLS];
     let target = match (args.pid, &settings.server_on_command_line, own) {
-        (Some(pid), ..) => Target::Process(pid),
-        (None, None, Some(own)) => Target::Own([false, true].map(|it| own.local_url(it))),
+        (Some(pid), ..) => ProbeTarget::Process(pid),
+        (None, None, Some(own)) => ProbeTarget::Own([false, true].map(|it| own.local_url(it))),
         (None, None, None) if defaults.contains(&settings.server.exposed()) => {
-            Target::Own(defaults.map(str::to_owned))
+            ProbeTarget::Own(defaults.map(str::to_owned))
         }
-        _ => Target::Server(Client::with_access(
+        _ => ProbeTarget::Server(Client::with_access(
             &settings.server,
             without_login(&settings.access),
         )?),
@@ -78,13 +78,13 @@ fn without_login(options: &AccessOptions) -> Access {
     }
 }
 
-async fn wait(target: &Target, args: &ReadyArgs) -> Outcome<HealthAnswer> {
+async fn wait(target: &ProbeTarget, args: &ReadyArgs) -> Outcome<HealthAnswer> {
     let begun = Instant::now();
     loop {
         let answer = match target {
-            Target::Server(client) => probe(client, args.in_sync).await,
-            Target::Own(urls) => probe_local(urls, args.in_sync).await?,
-            Target::Process(pid) => probe_process(*pid, args.in_sync).await?,
+            ProbeTarget::Server(client) => probe(client, args.in_sync).await,
+            ProbeTarget::Own(urls) => probe_local(urls, args.in_sync).await?,
+            ProbeTarget::Process(pid) => probe_process(*pid, args.in_sync).await?,
         };
         let error = match answer {
             Ok(answer) => return Ok(answer),
@@ -105,7 +105,7 @@ async fn wait(target: &Target, args: &ReadyArgs) -> Outcome<HealthAnswer> {
 
 /// Probes the node with this process id. The outer error means that the process cannot be inspected.
 async fn probe_process(pid: u32, in_sync: bool) -> Outcome<Result<HealthAnswer, CallError>> {
-    let ports = ProcessPorts::of(pid).map_err(|error| {
+    let ports = ListeningPorts::of(pid).map_err(|error| {
         let why = format!("cannot find the ports of process {pid}: {error}");
         Failure::not_found(why)
     })?;

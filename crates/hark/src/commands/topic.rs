@@ -141,10 +141,10 @@ pub(crate) struct ConfigArgs {
     partitions: Option<u32>,
     /// Maximum age of records, or `default`.
     #[arg(long, env = "HARK_TOPIC_CONFIG_RETENTION", value_name = "DURATION")]
-    retention: Option<OrDefault<Retention>>,
+    retention: Option<SettingUpdate<Retention>>,
     /// Maximum size of each partition, or `default`.
     #[arg(long, env = "HARK_TOPIC_CONFIG_RETENTION_BYTES", value_name = "SIZE")]
-    retention_bytes: Option<OrDefault<Size>>,
+    retention_bytes: Option<SettingUpdate<Size>>,
     /// Retention policy.
     #[arg(
         long,
@@ -154,10 +154,10 @@ pub(crate) struct ConfigArgs {
     retention_policy: Option<PolicyArg>,
     /// Size of a segment file, or `default`.
     #[arg(long, env = "HARK_TOPIC_CONFIG_SEGMENT_BYTES", value_name = "SIZE")]
-    segment_bytes: Option<OrDefault<Size>>,
+    segment_bytes: Option<SettingUpdate<Size>>,
     /// Maximum batch size, or `default`.
     #[arg(long, env = "HARK_TOPIC_CONFIG_MAX_MESSAGE_BYTES", value_name = "SIZE")]
-    max_message_bytes: Option<OrDefault<Size>>,
+    max_message_bytes: Option<SettingUpdate<Size>>,
     /// Number of replicas, or `default`: one on each node, up to three.
     #[arg(
         long,
@@ -165,10 +165,10 @@ pub(crate) struct ConfigArgs {
         env = "HARK_TOPIC_CONFIG_REPLICATION_FACTOR",
         value_name = "N"
     )]
-    replication_factor: Option<OrDefault<u16>>,
+    replication_factor: Option<SettingUpdate<u16>>,
     /// Number of in-sync replicas needed to accept messages, or `default`: half of the replicas.
     #[arg(long, env = "HARK_TOPIC_CONFIG_MIN_ISR", value_name = "N")]
-    min_isr: Option<OrDefault<u16>>,
+    min_isr: Option<SettingUpdate<u16>>,
     /// `compact` keeps only the newest message of each key; `delete` keeps all messages until retention removes them.
     #[arg(long, env = "HARK_TOPIC_CONFIG_CLEANUP", value_name = "POLICY")]
     cleanup: Option<CleanupArg>,
@@ -232,9 +232,9 @@ pub(crate) enum StampArg {
 
 /// A setting's new value. `None` resets it to the default.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct OrDefault<T>(pub(super) Option<T>);
+pub(super) struct SettingUpdate<T>(pub(super) Option<T>);
 
-impl<T: std::str::FromStr> std::str::FromStr for OrDefault<T> {
+impl<T: std::str::FromStr> std::str::FromStr for SettingUpdate<T> {
     type Err = T::Err;
 
     fn from_str(text: &str) -> Result<Self, T::Err> {
@@ -350,7 +350,7 @@ async fn describe(name: &TopicName, context: &mut Context) -> Outcome {
 }
 
 async fn config(args: ConfigArgs, context: &mut Context) -> Outcome {
-    let bytes = |size: OrDefault<Size>| size.0.map(|size| size.0);
+    let bytes = |size: SettingUpdate<Size>| size.0.map(|size| size.0);
     let changes = ConfigRequest {
         retention_ms: args.retention.map(|it| it.0.map(retention_ms)),
         retention_bytes: args.retention_bytes.map(bytes),

@@ -29,7 +29,7 @@ pub enum Encryption {
 
 /// The reason why a node may not join a cluster that encrypts its records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-pub enum EncryptionRequired {
+pub enum EncryptionRefusal {
     #[error(
         "other nodes of the cluster encrypt their records, and this one would store them in the clear; give it a key with \
          --encryption-key-file or HARK_STORAGE_KEY, or accept that with --allow-unencrypted"
@@ -60,14 +60,14 @@ impl Encryption {
 impl Catalog {
     /// If the cluster encrypts, checks that a node with a new data directory also encrypts or has a waiver. A data
     /// directory that is already registered always passes.
-    pub fn check_encryption(&self, registration: &Registration) -> Result<(), EncryptionRequired> {
+    pub fn check_encryption(&self, registration: &Registration) -> Result<(), EncryptionRefusal> {
         if !self.encrypts() || self.node_of_storage(registration.storage).is_some() {
             return Ok(());
         }
         match Encryption::of(registration.boot) {
             Some(Encryption::On | Encryption::Waived) => Ok(()),
-            Some(Encryption::Off) => Err(EncryptionRequired::NoKey),
-            None => Err(EncryptionRequired::Unannounced),
+            Some(Encryption::Off) => Err(EncryptionRefusal::NoKey),
+            None => Err(EncryptionRefusal::Unannounced),
         }
     }
 

@@ -75,7 +75,7 @@ pub use edge::{
     Confinement, ConfinementChanges, EdgeRefusal, EdgeRights, VERSION_OF_CONFINEMENT,
     VERSION_OF_EDGES, edge_boot_id, is_edge_boot,
 };
-pub use encryption::{Encryption, EncryptionRequired, UnencryptedNodes};
+pub use encryption::{Encryption, EncryptionRefusal, UnencryptedNodes};
 pub use failed_topics::FAILED_SOURCE_PREFIX;
 pub use guard::{AuthorizationBasis, GuardedCommand};
 pub use issuers::{

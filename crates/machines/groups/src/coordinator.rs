@@ -17,8 +17,8 @@ use crate::outbox::Outbox;
 use crate::restore::StoredGroup;
 use crate::topics::Topics;
 use crate::{
-    CallId, CommitRequest, Error, FetchCommits, GroupName, GroupReply, GrowthAllowance, Input,
-    JoinRequest, LeaveRequest, MemberEpoch, Options, Output, ReconcileRequest, Request,
+    CallId, CommitRequest, Error, FetchCommitsRequest, GroupName, GroupReply, GrowthAllowance,
+    Input, JoinRequest, LeaveRequest, MemberEpoch, Options, Output, ReconcileRequest, Request,
     Transaction, WriteId,
 };
 
@@ -246,7 +246,7 @@ impl Coordinator {
         });
     }
 
-    fn on_fetch(&mut self, token: CallId, fetch: FetchCommits) {
+    fn on_fetch(&mut self, token: CallId, fetch: FetchCommitsRequest) {
         let nothing = Group::new(fetch.group.clone(), self.now);
         let group = self.groups.get(&fetch.group).map_or(&nothing, |it| it);
         self.out.reply(token, Ok(group.fetch(fetch)));

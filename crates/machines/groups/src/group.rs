@@ -34,8 +34,8 @@ use crate::outbox::Outbox;
 use crate::record::{AssignmentSource, Membership};
 use crate::topics::Topics;
 use crate::{
-    Description, Error, FetchCommits, GroupName, GroupReply, GrowthAllowance, HeartbeatReply,
-    MemberFence, MemberId, Options, ReadRights, StateName, Summary, WriteId,
+    Description, Error, FetchCommitsRequest, GroupName, GroupReply, GrowthAllowance,
+    HeartbeatReply, MemberFence, MemberId, Options, ReadRights, StateName, Summary, WriteId,
 };
 
 /// The fixed memory cost of a group, including its first commits and its entries in the coordinator's maps.
@@ -216,7 +216,7 @@ impl Group {
         read
     }
 
-    pub(crate) fn fetch(&self, request: FetchCommits) -> GroupReply {
+    pub(crate) fn fetch(&self, request: FetchCommitsRequest) -> GroupReply {
         GroupReply::Commits(match request.partitions {
             Some(partitions) => {
                 let row = |partition| (partition, self.commits.get(partition).cloned());

@@ -88,8 +88,8 @@ pub enum Request {
     Stage(Transaction, CommitRequest),
     /// Commits or drops staged offsets. Returns [`GroupReply::Committed`](crate::GroupReply::Committed) with no
     /// per-partition results.
-    EndTransaction(EndTransaction),
-    FetchCommits(FetchCommits),
+    EndTransaction(EndTransactionRequest),
+    FetchCommits(FetchCommitsRequest),
     Describe(GroupName),
     List,
     /// Deletes an empty group and its commits. Returns [`GroupReply::Deleted`](crate::GroupReply::Deleted).
@@ -271,7 +271,7 @@ pub struct CommitRequest {
 }
 
 #[derive(Debug, Clone)]
-pub struct EndTransaction {
+pub struct EndTransactionRequest {
     pub group: GroupName,
     pub transaction: Transaction,
     pub outcome: Outcome,
@@ -282,7 +282,7 @@ pub struct EndTransaction {
 
 /// A request for committed offsets (Kafka's `OffsetFetch`).
 #[derive(Debug, Clone)]
-pub struct FetchCommits {
+pub struct FetchCommitsRequest {
     /// An unknown group is treated as having no commits.
     pub group: GroupName,
     /// `None` means all partitions that have a commit.

@@ -91,8 +91,8 @@ pub use deliveries::{
 pub use durable::{DurableSubscription, ReadRights};
 pub use error::Error;
 pub use input::{
-    CallId, CommitRequest, EndTransaction, FetchCommits, Input, JoinRequest, LeaveRequest,
-    LeavingMember, MemberFence, MemberSubscription, Request, SyncRequest,
+    CallId, CommitRequest, EndTransactionRequest, FetchCommitsRequest, Input, JoinRequest,
+    LeaveRequest, LeavingMember, MemberFence, MemberSubscription, Request, SyncRequest,
 };
 pub use name::{GroupName, InstanceId, MemberId, NameError};
 pub use options::Options;

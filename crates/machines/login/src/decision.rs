@@ -29,8 +29,8 @@ pub struct UserRights {
     /// The subject in text form. It includes only the roles that have rules.
     subject: Box<str>,
     rules: Arc<Rules>,
-    read: Filters,
-    write: Filters,
+    read: MqttFilterRights,
+    write: MqttFilterRights,
 }
 
 /// The object of an operation.
@@ -40,14 +40,14 @@ pub enum Target<'a> {
     /// caller must also check the keys that it writes, with [`Self::Records`].
     Resource(&'a Catalog, Resource<'a>),
     /// The records of a topic that have these keys, accessed through any door other than MQTT.
-    Records(&'a Catalog, &'a TopicName, Names<'a>),
+    Records(&'a Catalog, &'a TopicName, NameSelector<'a>),
     /// The messages of a topic that have these names, accessed through MQTT.
-    Messages(&'a TopicName, Names<'a>),
+    Messages(&'a TopicName, NameSelector<'a>),
 }
 
 /// A set of MQTT names.
 #[derive(Debug, Clone, Copy)]
-pub enum Names<'a> {
+pub enum NameSelector<'a> {
     One(&'a str),
     /// The names that match a filter, when the caller will skip any denied ones. A `deny` rule refuses the request only
     /// if it covers the whole filter.
@@ -83,7 +83,7 @@ pub enum Denial {
 }
 
 #[derive(Debug)]
-struct Filters {
+struct MqttFilterRights {
     allowed: Vec<Filter>,
     denied: Vec<Filter>,
     /// The MQTT names that are silently skipped, instead of causing an error, if the client lacks the right.
@@ -92,7 +92,7 @@ struct Filters {
 
 impl UserRights {
     pub fn new(rules: Arc<Rules>, subject: Subject<'_>) -> Self {
-        let filters = |operation, tolerance| Filters {
+        let filters = |operation, tolerance| MqttFilterRights {
             allowed: rules.mqtt_filters(subject, operation, Effect::Allow),
             denied: rules.mqtt_filters(subject, operation, Effect::Deny),
             tolerated: rules.mqtt_filters(subject, tolerance, Effect::Allow),
@@ -137,7 +137,7 @@ impl UserRights {
     ///
     /// Messages that the client may not read or write are then skipped silently, and the request is not refused. In
     /// such a rule, `#` also matches names that begin with `$`.
-    pub fn tolerates(&self, operation: Operation, names: Names<'_>) -> bool {
+    pub fn tolerates(&self, operation: Operation, names: NameSelector<'_>) -> bool {
         let mut filters = self.filters(operation).tolerated.iter();
         filters.any(|it| it.as_str() == ALL_LEVELS || names.are_within(it))
     }
@@ -165,9 +165,11 @@ impl UserRights {
                 };
             }
             Target::Records(catalog, topic, names) => (catalog, topic, Some(names)),
-            Target::Resource(catalog, Resource::Topic(topic)) => {
-                (catalog, topic, (operation == Read).then_some(Names::All))
-            }
+            Target::Resource(catalog, Resource::Topic(topic)) => (
+                catalog,
+                topic,
+                (operation == Read).then_some(NameSelector::All),
+            ),
             Target::Resource(catalog, Resource::Group(name)) => {
                 require(permits(Resource::Group(name)), Denial::Direct)?;
                 let mut sources = source_groups(catalog, name);
@@ -192,7 +194,7 @@ impl UserRights {
         catalog: &Catalog,
         operation: Operation,
         topic: &TopicName,
-        names: Option<Names<'_>>,
+        names: Option<NameSelector<'_>>,
     ) -> Result<(), Denial> {
         let permits = |it: &TopicName| {
             !self
@@ -207,15 +209,15 @@ impl UserRights {
         require(permits(&source.topic), Denial::Retained)?;
         let has_events = source.claim.map(Filter::as_str) == Some(MQTT_EVENTS_FILTER);
         if has_events && operation == Write {
-            self.check_system(Names::All)?;
+            self.check_system(NameSelector::All)?;
         }
 
         let names = match (names, source.claim) {
             (None, _) => return Ok(()),
             // A topic delivers to MQTT subscribers only the records whose names match the filter that it claims. So the
             // MQTT rules do not apply to any other record.
-            (Some(Names::One(name)), Some(claim)) if !claim.matches(name) => return Ok(()),
-            (Some(Names::All), Some(claim)) => Names::Each(claim),
+            (Some(NameSelector::One(name)), Some(claim)) if !claim.matches(name) => return Ok(()),
+            (Some(NameSelector::All), Some(claim)) => NameSelector::Each(claim),
             (Some(names), _) => names,
         };
 
@@ -232,11 +234,15 @@ impl UserRights {
     ///
     /// Subscribers of a claimed name also read it from the default topic, which holds the messages from before the
     /// claim. Without this check, writing to the default topic would bypass the rules of the claiming topic.
-    fn check_default_write(&self, catalog: &Catalog, names: Names<'_>) -> Result<(), Denial> {
+    fn check_default_write(
+        &self,
+        catalog: &Catalog,
+        names: NameSelector<'_>,
+    ) -> Result<(), Denial> {
         for (owner, claim) in catalog.mqtt_claims_touching(|it| names.are_touched_by(it)) {
             let claimed = match names {
-                Names::One(_) => names,
-                _ => Names::Each(claim),
+                NameSelector::One(_) => names,
+                _ => NameSelector::Each(claim),
             };
             let decided = self.decide(Write, Target::Messages(owner, claimed));
             decided.map_err(|_| Denial::Claimed)?;
@@ -247,16 +253,16 @@ impl UserRights {
         self.check_system(names)
     }
 
-    fn check_names(&self, operation: Operation, names: Names<'_>) -> Result<(), Denial> {
+    fn check_names(&self, operation: Operation, names: NameSelector<'_>) -> Result<(), Denial> {
         let mut denied = self.filters(operation).denied.iter();
         let denial = denied.find(|it| names.are_touched_by(it));
         denial.map_or(Ok(()), |it| Err(Denial::Names(it.clone())))
     }
 
-    fn check_system(&self, names: Names<'_>) -> Result<(), Denial> {
+    fn check_system(&self, names: NameSelector<'_>) -> Result<(), Denial> {
         let mut allowed = self.write.allowed.iter();
         let is_allowed = match names {
-            Names::One(name) => !is_system_name(name) || allowed.any(|it| it.matches(name)),
+            NameSelector::One(name) => !is_system_name(name) || allowed.any(|it| it.matches(name)),
             _ => allowed.any(|it| it.as_str().strip_prefix(SYSTEM_LEVEL) == Some("/#")),
         };
         require(is_allowed, Denial::System)
@@ -270,7 +276,7 @@ impl UserRights {
         &self,
         catalog: &Catalog,
         topic: &TopicName,
-        names: Names<'_>,
+        names: NameSelector<'_>,
     ) -> Result<(), Denial> {
         let is_permitted = |source: Option<TopicName>| match source {
             Some(source) => self
@@ -284,7 +290,7 @@ impl UserRights {
         require(is_allowed, Denial::FailedMessages)
     }
 
-    const fn filters(&self, operation: Operation) -> &Filters {
+    const fn filters(&self, operation: Operation) -> &MqttFilterRights {
         match operation {
             Read => &self.read,
             _ => &self.write,
@@ -292,7 +298,7 @@ impl UserRights {
     }
 }
 
-impl Names<'_> {
+impl NameSelector<'_> {
     fn are_within(self, filter: &Filter) -> bool {
         match self {
             Self::One(name) => filter.matches(name),

@@ -39,13 +39,13 @@ pub struct Settings {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Line {
-    pub file: File,
+    pub file: FileKind,
     /// The line number, counted from 1.
     pub number: usize,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum File {
+pub enum FileKind {
     Passwords,
     Acl,
 }
@@ -71,7 +71,7 @@ pub enum Severity {
 impl<'a> ImportedAccess<'a> {
     pub fn new(passwords: Option<&'a str>, acl: Option<&'a str>, settings: Settings) -> Self {
         let mut translation = Self::default();
-        for (line, text) in lines(File::Passwords, passwords.unwrap_or_default()) {
+        for (line, text) in lines(FileKind::Passwords, passwords.unwrap_or_default()) {
             if let Err(ValidationError(why)) = translation.add_password(line, text) {
                 translation.remark(line, Severity::Lost, why);
             }
@@ -113,7 +113,7 @@ impl<'a> ImportedAccess<'a> {
 }
 
 /// Returns the lines that are neither blank nor comments.
-fn lines(file: File, text: &str) -> impl Iterator<Item = (Line, &str)> {
+fn lines(file: FileKind, text: &str) -> impl Iterator<Item = (Line, &str)> {
     let numbered = (1..).map(move |number| Line { file, number });
     let lines = numbered.zip(text.lines().map(str::trim_ascii));
     lines.filter(|(_, text)| !text.is_empty() && !text.starts_with('#'))

@@ -31,10 +31,10 @@ pub enum Resource<'a> {
 }
 
 #[derive(Debug, Default)]
-pub struct Rules(HashMap<String, Rights>);
+pub struct Rules(HashMap<String, PrincipalRights>);
 
 #[derive(Debug, Default)]
-struct Rights {
+struct PrincipalRights {
     has_allowance: bool,
     has_denial: bool,
     /// The rules for everything but MQTT names, or `None` if there are none. Boxed to save memory, because a fleet of
@@ -75,7 +75,7 @@ pub enum NameScope<'a> {
 
 impl Rules {
     pub fn new<'a>(rules: impl IntoIterator<Item = &'a AclEntry>) -> Self {
-        let mut index = HashMap::<String, Rights>::new();
+        let mut index = HashMap::<String, PrincipalRights>::new();
         for rule in rules {
             let rights = index.entry(rule.principal.clone()).or_default();
             rights.has_allowance |= rule.effect == Effect::Allow;
@@ -176,7 +176,7 @@ impl Rules {
         rights.filter_map(|it| it.resources.as_deref())
     }
 
-    fn rights_of(&self, subject: Subject<'_>) -> impl Iterator<Item = &Rights> {
+    fn rights_of(&self, subject: Subject<'_>) -> impl Iterator<Item = &PrincipalRights> {
         subject.principals().filter_map(|name| self.0.get(name))
     }
 }

@@ -23,7 +23,7 @@ use sorted::SortedSet;
 use self::connecting::ClosedConnections;
 pub use self::connecting::RETURN_TIMEOUT;
 pub use self::listing::{SessionFilter, SessionSummary};
-use self::liveness::Liveness;
+use self::liveness::LivenessTracker;
 pub use self::liveness::{HEARTBEAT_INTERVAL, ROUND_INTERVAL, digest};
 pub use self::protocol::{
     CallId, ConnectRequest, Disconnection, DueWill, Input, Output, Reply, Request, StateRecord,
@@ -38,7 +38,7 @@ pub const COORDINATORS: u32 = 8;
 #[derive(Debug)]
 pub struct Coordinator {
     table: SessionTable,
-    liveness: Liveness,
+    liveness: LivenessTracker,
     time: Timestamp,
     /// The node's memory for sessions.
     memory: Budget,
@@ -58,7 +58,7 @@ impl Coordinator {
     pub fn new(table: SessionTable, own: NodeRun, time: Timestamp) -> Self {
         let mut this = Self {
             table,
-            liveness: Liveness::new(own),
+            liveness: LivenessTracker::new(own),
             time,
             memory: Budget::UNLIMITED,
             publishing: SortedSet::new(),

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use model::{Delivered, Offset, PartitionIndex, Timestamp, TopicId};
 
 use crate::message::ParsedRecord;
-use crate::{MemoryMeter, Message, Qos, RetainedCopy, Subscription, SubscriptionOptions};
+use crate::{MemoryMeter, Message, Qos, RetainedVersion, Subscription, SubscriptionOptions};
 
 /// The allocator overhead of an entry's name, payload and publisher.
 const ALLOCATION_OVERHEAD_BYTES: usize = 96;
@@ -31,7 +31,7 @@ pub struct SharedMessage {
     pub timestamp: Timestamp,
     pub(crate) publisher: Option<Bytes>,
     pub(crate) is_will: bool,
-    pub(crate) copy: Option<RetainedCopy>,
+    pub(crate) copy: Option<RetainedVersion>,
     pub(crate) meter: MemoryMeter,
     size: usize,
 }

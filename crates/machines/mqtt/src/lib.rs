@@ -51,7 +51,7 @@ pub use self::entry::{Delivery, DeliveryOptions, Position, SharedMessage};
 pub use self::guard::WillGuard;
 pub use self::merge::{LinkOrder, SessionCopies};
 pub use self::message::{
-    Message, MessageId, Properties, Qos, RetainedCopy, is_will, mark_as_will, publisher_of,
+    Message, MessageId, Properties, Qos, RetainedVersion, is_will, mark_as_will, publisher_of,
 };
 pub use self::meter::MemoryMeter;
 pub use self::page::MergedPage;

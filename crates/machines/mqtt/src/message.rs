@@ -78,7 +78,7 @@ pub struct MessageId(pub u64, pub u64);
 
 /// The position and timestamp of a record in a companion topic. They order the retained values of one name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct RetainedCopy {
+pub struct RetainedVersion {
     pub partition: PartitionIndex,
     pub offset: Offset,
     pub timestamp: Timestamp,
@@ -90,7 +90,7 @@ pub(crate) struct ParsedRecord {
     pub(crate) publisher: Option<Bytes>,
     pub(crate) expires: Option<Timestamp>,
     pub(crate) is_will: bool,
-    pub(crate) copy: Option<RetainedCopy>,
+    pub(crate) copy: Option<RetainedVersion>,
 }
 
 impl Message {
@@ -220,7 +220,7 @@ impl MessageId {
     }
 }
 
-impl RetainedCopy {
+impl RetainedVersion {
     /// Returns the companion copy to which the record of a retained message refers.
     pub fn of(record: &Record) -> Option<Self> {
         let header = record.headers.iter().find(|it| it.name == COPY);
@@ -274,7 +274,7 @@ impl ParsedRecord {
                 (CLIENT, _) => publisher = copy(),
                 (RETAIN, b"1") => message.retain = true,
                 (WILL, _) => is_will = true,
-                (COPY, _) => retained_copy = RetainedCopy::parse(value),
+                (COPY, _) => retained_copy = RetainedVersion::parse(value),
                 (CONTENT_TYPE, _) => properties.content_type = text(value),
                 (RESPONSE_TOPIC, _) => properties.response_topic = name_of(value).map(Into::into),
                 (CORRELATION_DATA, _) => properties.correlation_data = copy(),

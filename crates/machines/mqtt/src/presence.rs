@@ -1,6 +1,6 @@
 //! The latest connection of each session, as operators see it: where it came from, and why it ended.
 //!
-//! [`Presence`] follows the records of one coordinator, so it sees all connections of a client id in a single order,
+//! [`PresenceTable`] follows the records of one coordinator, so it sees all connections of a client id in a single order,
 //! whichever nodes they connect to. Its data is stored alongside those records, as an [`Annotation`].
 
 mod event;
@@ -23,7 +23,7 @@ use crate::{ClientId, ConnectionId, SessionHeader};
 const ENTRY_BYTES: usize = 224;
 
 #[derive(Debug, Default)]
-pub struct Presence {
+pub struct PresenceTable {
     entries: SortedMap<ClientId, Entry>,
     online: usize,
 }
@@ -85,7 +85,7 @@ pub struct LegacyTombstone {
 /// The reason why a coordinator wrote a record. It supplies the client's endpoint and the disconnect reason for the
 /// record's events.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Cause {
+pub struct WriteCause {
     /// The connection that `info` describes. `None` matches any connection.
     connection: Option<ConnectionId>,
     info: ConnectionInfo,
@@ -112,8 +112,8 @@ struct Entry {
     info: ConnectionInfo,
 }
 
-impl Presence {
-    pub fn apply(&mut self, record: &StateRecord, cause: &Cause, time: Timestamp) -> Change {
+impl PresenceTable {
+    pub fn apply(&mut self, record: &StateRecord, cause: &WriteCause, time: Timestamp) -> Change {
         let (client, header) = match record {
             _ if record.tombstone().is_some() => return Change::default(),
             StateRecord::Session(client, session) => (client, Some(&session.header)),
@@ -221,7 +221,7 @@ impl ConnectionInfo {
     }
 }
 
-impl Cause {
+impl WriteCause {
     /// Returns the cause for a change that no request triggered. Such a change only ends the connections of a node that
     /// is silent or has restarted.
     pub fn timer() -> Self {

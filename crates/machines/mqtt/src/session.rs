@@ -21,9 +21,9 @@ use model::{Instant, TopicName};
 use sorted::SortedMap;
 use wire::Cursor;
 
-use self::incoming::Receiver;
-use self::outgoing::Window;
-pub use self::packet_ids::SessionHome;
+use self::incoming::InboundQueue;
+use self::outgoing::SendWindow;
+pub use self::packet_ids::SessionLocation;
 pub(crate) use self::packet_ids::{common_ids, issuer_of};
 pub use self::protocol::{
     InboundPacket, Input, LeaseId, OutboundPacket, OutboundPublish, Output, Publication,
@@ -56,20 +56,25 @@ pub struct Session {
     /// until the backlog is delivered, because retained values are newer than it.
     is_behind: bool,
     is_closing: bool,
-    receiver: Receiver,
-    window: Window,
+    receiver: InboundQueue,
+    window: SendWindow,
     saver: SaveScheduler,
     outputs: VecDeque<Output>,
 }
 
 impl Session {
-    pub fn new(now: Instant, stored: StoredSession, home: SessionHome, options: Options) -> Self {
+    pub fn new(
+        now: Instant,
+        stored: StoredSession,
+        home: SessionLocation,
+        options: Options,
+    ) -> Self {
         let header = stored.header;
         let progress = stored.progress;
         let mut saver = SaveScheduler::new(now, header.expiry.is_persistent());
         let seed = header.connection.seed();
 
-        let mut window = Window::new(
+        let mut window = SendWindow::new(
             progress.outgoing,
             progress.packet_ids,
             &header,
@@ -81,8 +86,8 @@ impl Session {
             window.prepare_for(subscription.options.qos);
         }
 
-        let mut receiver = Receiver::new(progress.received, progress.intents, seed, options);
-        if home != SessionHome::Cluster || !home.knows_held_ids(progress.packet_ids) {
+        let mut receiver = InboundQueue::new(progress.received, progress.intents, seed, options);
+        if home != SessionLocation::Cluster || !home.knows_held_ids(progress.packet_ids) {
             receiver.distrust_stored_ids();
         }
 

@@ -19,11 +19,11 @@ use core::ops::{Range, RangeInclusive};
 use model::{Instant, Offset, PartitionId};
 use sorted::{SortedMap, SortedSet};
 
-use self::index::{Index, Rank};
+use self::index::{Rank, StatusIndex};
 use self::lanes::{LeaseCounts, ReadyByPartition};
 pub(crate) use self::parked::BLOCK;
 pub use self::parked::{ParkedRange, ParkingPolicy};
-use self::positions::Positions;
+use self::positions::OffsetIndex;
 pub(crate) use self::run::{Entry, Run};
 use crate::message::Status;
 use crate::{DenseMap, KeyHash, Message, MessageNumber, MessageState, StateCounts};
@@ -37,8 +37,8 @@ pub(crate) struct OpenMessages {
     runs: DenseMap<MessageNumber, Run>,
     /// The number of messages in `runs`.
     len: usize,
-    index: Index,
-    positions: SortedMap<PartitionId, Positions>,
+    index: StatusIndex,
+    positions: SortedMap<PartitionId, OffsetIndex>,
     /// The messages whose status changed, or that were closed, since [`Self::take_changed`].
     changed: Vec<Range<MessageNumber>>,
     parked: SortedMap<MessageNumber, ParkedRange>,
@@ -303,7 +303,7 @@ impl OpenMessages {
         for number in Vec::from_iter(self.iter().map(|(number, _)| number)) {
             self.split_at(number);
         }
-        self.index = Index {
+        self.index = StatusIndex {
             key_order,
             lanes: self
                 .index
@@ -312,7 +312,7 @@ impl OpenMessages {
                 .map(|_| ReadyByPartition::default()),
             locks: self.index.locks.as_ref().map(LeaseCounts::cleared),
             unreadable: core::mem::take(&mut self.index.unreadable),
-            ..Index::default()
+            ..StatusIndex::default()
         };
         for (number, range) in &self.parked {
             self.index.add_parked(*number, range);

@@ -26,7 +26,7 @@ pub use self::backup::SavedQueue;
 pub use self::sessions::SessionId;
 use self::spread::ReturningWorkers;
 pub(crate) use self::staged::StagedAcks;
-use self::storage::Storage;
+use self::storage::WriteState;
 pub(crate) use self::superseded::SupersededLeases;
 use crate::loader::StoredQueue;
 use crate::message::Status;
@@ -64,7 +64,7 @@ pub struct Queue {
     /// The workers that were served recently and are expected to request messages again. `None` unless the queue
     /// [spreads](Self::spread_bursts) its messages over its workers.
     returning: Option<ReturningWorkers>,
-    storage: Storage,
+    storage: WriteState,
     outputs: VecDeque<Output>,
 }
 
@@ -120,7 +120,7 @@ impl Queue {
         Self {
             now,
             staged: stored.staged,
-            storage: Storage::new(
+            storage: WriteState::new(
                 stored.write,
                 stored.next,
                 stored.cursors.clone(),

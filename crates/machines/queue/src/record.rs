@@ -15,7 +15,7 @@ use model::{Offset, PartitionId, PartitionIndex, TopicId, TopicName};
 use wire::codec::{Coded, DecodeError, Format};
 use wire::transaction::Transaction;
 
-pub(crate) use self::runs::Changes;
+pub(crate) use self::runs::ChangeCollector;
 use self::runs::{NumberRun, OpenedRun, RunMessage};
 use crate::message::{Holder, Status};
 use crate::open::BLOCK;

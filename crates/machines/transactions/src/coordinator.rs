@@ -20,7 +20,8 @@ use crate::limits::{HOLD_MAX, ID_RETENTION, REQUEST_RETENTION};
 use crate::outbox::Outbox;
 use crate::{
     CallId, Decision, Description, Error, Input, Output, Participant, Phase, Producer, Request,
-    SingleRequest, StateRecord, TransactionalId, TransactionalIdState, WriteId, routed_like,
+    SingleRequestTransaction, StateRecord, TransactionalId, TransactionalIdState, WriteId,
+    routed_like,
 };
 
 /// The memory of a transactional id, excluding its string: one entry in `ids` and one in `timers`. The estimate assumes
@@ -56,7 +57,7 @@ pub struct Coordinator {
     ids: SortedMap<TransactionalId, Entry>,
     /// The participants of each unfinished transaction.
     unfinished: SortedMap<TransactionalId, SortedSet<Participant>>,
-    requests: SortedMap<TransactionalId, SingleRequest>,
+    requests: SortedMap<TransactionalId, SingleRequestTransaction>,
     /// The pool of idle producers that single-request transactions reuse, each with the serial of its last transaction.
     spare: Vec<(Producer, Serial)>,
     unwritten: Vec<StateRecord>,
@@ -368,7 +369,10 @@ impl Coordinator {
         };
 
         if holding.bytes() == 0 || !state.phase.is_unfinished() {
-            let request = self.requests.get(&id).map_or(0, SingleRequest::bytes);
+            let request = self
+                .requests
+                .get(&id)
+                .map_or(0, SingleRequestTransaction::bytes);
             holding.set(usize::from(!id.is_of_request()), bytes_of(&id) + request);
         }
         if !state.phase.is_unfinished() {

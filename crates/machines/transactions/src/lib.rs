@@ -46,6 +46,6 @@ pub use output::{Decision, Description, Output, Reply, WriteId};
 pub use record::StateRecord;
 pub use restore::CoordinatorLoader;
 pub use state::{
-    COORDINATORS, InvalidId, Participant, ParticipantTarget, Phase, Producer, SingleRequest,
-    TransactionalId, TransactionalIdState, coordinator_of, routed_like,
+    COORDINATORS, InvalidId, Participant, ParticipantTarget, Phase, Producer,
+    SingleRequestTransaction, TransactionalId, TransactionalIdState, coordinator_of, routed_like,
 };

@@ -20,7 +20,7 @@ use core::time::Duration;
 use wire::codec::{Coded, DecodeError, Format};
 
 use crate::{
-    Participant, ParticipantTarget, Phase, Producer, SingleRequest, TransactionalId,
+    Participant, ParticipantTarget, Phase, Producer, SingleRequestTransaction, TransactionalId,
     TransactionalIdState,
 };
 
@@ -46,7 +46,7 @@ pub enum StateRecord {
     /// Stores the digest, attempt and receipts of a single-request transaction. It is written before the id's `State`.
     Request {
         id: TransactionalId,
-        request: SingleRequest,
+        request: SingleRequestTransaction,
     },
 }
 
@@ -89,7 +89,7 @@ wire::coded! { RecordFormat:
         4 => Barrier,
         5 => Request { id, request },
     }
-    struct SingleRequest { digest, attempt, receipts }
+    struct SingleRequestTransaction { digest, attempt, receipts }
     struct TransactionalIdState { producer, previous, timeout, serial, phase, started }
     struct Producer { id, epoch }
     enum Phase { 0 => Empty, 1 => Open, 2 => Ending(outcome), 3 => Ended(outcome) }

@@ -5,7 +5,7 @@ use quota::Tenant;
 use sorted::{SortedMap, SortedSet};
 
 use crate::{
-    Coordinator, Options, Participant, SingleRequest, StateRecord, TransactionalId,
+    Coordinator, Options, Participant, SingleRequestTransaction, StateRecord, TransactionalId,
     TransactionalIdState,
 };
 
@@ -13,7 +13,7 @@ use crate::{
 #[derive(Debug, Default)]
 pub struct CoordinatorLoader {
     ids: SortedMap<TransactionalId, (TransactionalIdState, SortedSet<Participant>)>,
-    requests: SortedMap<TransactionalId, SingleRequest>,
+    requests: SortedMap<TransactionalId, SingleRequestTransaction>,
     tenants: SortedMap<TransactionalId, Tenant>,
 }
 

@@ -62,7 +62,7 @@ pub enum Phase {
 
 /// A client's request that runs a whole transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SingleRequest {
+pub struct SingleRequestTransaction {
     pub digest: [u8; 16],
     pub attempt: u64,
     /// The encoded receipts, which a retry of the request receives. Opaque to the coordinator, and empty until the
@@ -162,7 +162,7 @@ impl Phase {
     }
 }
 
-impl SingleRequest {
+impl SingleRequestTransaction {
     pub(crate) const fn bytes(&self) -> usize {
         2 * size_of::<Self>() + self.receipts.len()
     }

@@ -23,7 +23,7 @@ use tokio::time::timeout;
 
 use crate::join_progress::JoinProgress;
 use crate::majority::{self, QuorumMonitor};
-use crate::transport::Links;
+use crate::transport::PeerLinks;
 
 pub const LEADER_TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -41,7 +41,7 @@ const PROGRESS_PROVES_LIFE: Duration = Duration::from_secs(2);
 pub struct NodeCluster {
     pub me: NodeId,
     pub control: Control,
-    pub links: Links,
+    pub links: PeerLinks,
     pub progress: JoinProgress,
     pub clock: SystemClock,
     pub failure_grace: Duration,

@@ -18,8 +18,8 @@ use model::{Entropy as _, NodeId};
 use parking_lot::Mutex;
 use peer::membership::{Gossip, Liveness, MemberRow, MemberSyncClient, Membership as _};
 use peer::{
-    Admission, CallError, DeliveryState, DirectLinks, LinkSpeed, PeerOptions, PeerSecurity, Peers,
-    RejectingSide, Rejection, RejectionCode, Routes, SentFlag, Service, ServiceLane, Target,
+    AdmissionPolicy, CallError, DeliveryState, DirectLinks, LinkSpeed, PeerOptions, PeerSecurity,
+    Peers, RejectingSide, Rejection, RejectionCode, Routes, SentFlag, Service, ServiceLane, Target,
 };
 use redact::escape::escaped;
 use sorted::{Order as _, SortedMap, SortedSet};
@@ -36,7 +36,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The connections to other nodes. Clones share them.
 #[derive(Debug, Clone)]
-pub struct Links(Arc<Inner>);
+pub struct PeerLinks(Arc<Inner>);
 
 #[derive(Debug)]
 struct Inner {
@@ -63,7 +63,7 @@ struct Inner {
 #[derive(Debug)]
 struct CatalogAdmission(CatalogObserver);
 
-impl Links {
+impl PeerLinks {
     /// Enables outgoing calls. Incoming calls need [`services::serve`].
     pub fn new(
         security: PeerSecurity,
@@ -278,7 +278,7 @@ impl Links {
     }
 }
 
-impl DirectLinks for Links {
+impl DirectLinks for PeerLinks {
     fn call<'a>(
         &'a self,
         to: NodeId,
@@ -326,7 +326,7 @@ impl DirectLinks for Links {
     }
 }
 
-impl MemberSyncClient for Links {
+impl MemberSyncClient for PeerLinks {
     fn exchange(&self, with: NodeId, body: Bytes) -> BoxFuture<'static, Option<Bytes>> {
         let links = self.clone();
         Box::pin(async move {
@@ -336,7 +336,7 @@ impl MemberSyncClient for Links {
     }
 }
 
-impl control::Liveness for Links {
+impl control::Liveness for PeerLinks {
     fn members(&self) -> Vec<(NodeId, MemberLiveness)> {
         let view = self.gossip().view();
         let seen = view.members.iter().map(|seen| seen.row);
@@ -360,7 +360,7 @@ impl control::Liveness for Links {
     }
 }
 
-impl Admission for CatalogAdmission {
+impl AdmissionPolicy for CatalogAdmission {
     fn claim(&self) -> PeerIdentity {
         self.0.claim()
     }

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::{Entropy as _, NodeId, Rng};
-use node_net::transport::Links;
+use node_net::transport::PeerLinks;
 use sorted::{SortedMap, SortedSet};
 use system::OsEntropy;
 use tasks::Backoff;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep};
 
-use crate::join::Join;
+use crate::join::ClusterJoin;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The interval between probes of the configured peers while any hub is not connected.
@@ -19,11 +19,11 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(30);
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
 const RETRY_DELAY_MAX: Duration = Duration::from_secs(5);
 
-pub(crate) async fn connect_to_hubs(join: Arc<Join>) {
+pub(crate) async fn connect_to_hubs(join: Arc<ClusterJoin>) {
     tokio::join!(follow_hub_list(&join), look_for_hubs(&join));
 }
 
-async fn follow_hub_list(join: &Join) {
+async fn follow_hub_list(join: &ClusterJoin) {
     let mut tasks = JoinSet::new();
     let mut running = SortedMap::<NodeId, AbortHandle>::new();
     loop {
@@ -42,7 +42,7 @@ async fn follow_hub_list(join: &Join) {
 
 /// Probes the peers periodically while any hub is not connected. A hub's registered address may be private, or may have
 /// changed while this node was offline.
-async fn look_for_hubs(join: &Join) {
+async fn look_for_hubs(join: &ClusterJoin) {
     loop {
         sleep(PROBE_INTERVAL).await;
         if known_hubs(join)
@@ -56,7 +56,7 @@ async fn look_for_hubs(join: &Join) {
 
 /// Returns the hubs in the catalog, and the hubs that have answered a probe. A new edge node has an empty catalog, and
 /// must connect to a probed hub to receive one.
-fn known_hubs(join: &Join) -> SortedSet<NodeId> {
+fn known_hubs(join: &ClusterJoin) -> SortedSet<NodeId> {
     if join.control.identity().member.is_none() {
         return SortedSet::new();
     }
@@ -69,7 +69,7 @@ fn known_hubs(join: &Join) -> SortedSet<NodeId> {
     hubs
 }
 
-async fn keep_connected(links: Links, hub: NodeId) {
+async fn keep_connected(links: PeerLinks, hub: NodeId) {
     let mut backoff = Backoff::new(RETRY_DELAY_MIN, RETRY_DELAY_MAX);
     let mut jitter = Rng::new(OsEntropy.u64());
     // The address that worked last is tried first. It is kept here because the address book forgets a probed address

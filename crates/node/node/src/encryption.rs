@@ -1,6 +1,6 @@
 //! Keeps the records of an encrypted cluster away from nodes that do not encrypt. Members refuse such a node when it joins.
 
-use catalog::{Encryption, EncryptionRequired};
+use catalog::{Encryption, EncryptionRefusal};
 use control::Control;
 use peer::{Peers, Target};
 use sorted::SortedSet;
@@ -15,7 +15,7 @@ pub(crate) async fn check_founder(
     control: &Control,
     peers: &Peers,
     addresses: impl Future<Output = SortedSet<PeerAddress>>,
-) -> Result<(), EncryptionRequired> {
+) -> Result<(), EncryptionRefusal> {
     if Encryption::of(control.boot()) != Some(Encryption::Off) {
         return Ok(());
     }
@@ -27,7 +27,7 @@ pub(crate) async fn check_founder(
     };
     let keys = join_all(addresses.await.into_iter().map(has_key)).await;
     if keys.contains(&true) {
-        Err(EncryptionRequired::NoKey)
+        Err(EncryptionRefusal::NoKey)
     } else {
         Ok(())
     }

@@ -126,7 +126,7 @@ pub enum StartError {
     )]
     DataRemoved(PathBuf),
     #[error(transparent)]
-    Unencrypted(#[from] catalog::EncryptionRequired),
+    Unencrypted(#[from] catalog::EncryptionRefusal),
     /// A member permanently denied the join request, with this message.
     #[error("{0}")]
     JoinDenied(String),

@@ -21,7 +21,7 @@ pub enum PortProtocol {
 
 /// One value of `--kafka` or `--mqtt`.
 #[derive(Debug)]
-pub(crate) struct WantedPort {
+pub(crate) struct RequestedPort {
     pub(crate) protocol: PortProtocol,
     /// The port's position among the values of its option. Kafka ports with the same index on different nodes
     /// correspond to each other.
@@ -39,7 +39,7 @@ pub(crate) struct ExtraPorts {
 
 #[derive(Debug)]
 struct OpenPort {
-    wanted: WantedPort,
+    wanted: RequestedPort,
     local: SocketAddr,
     sockets: Vec<TcpListener>,
 }
@@ -60,7 +60,7 @@ impl PortProtocol {
     }
 }
 
-impl WantedPort {
+impl RequestedPort {
     pub(crate) fn all(plan: &NodePlan) -> Vec<Self> {
         let kafka = plan.kafka.iter().enumerate().map(|(index, it)| Self {
             protocol: PortProtocol::Kafka,
@@ -93,7 +93,7 @@ impl WantedPort {
 impl ExtraPorts {
     /// Opens the extra ports. Call this after the node's client port and peer port are listening, so that those two win
     /// any conflict. `own` holds their port numbers.
-    pub(crate) async fn open(wanted: Vec<WantedPort>, own: [u16; 2]) -> Self {
+    pub(crate) async fn open(wanted: Vec<RequestedPort>, own: [u16; 2]) -> Self {
         let mut opened = Self::default();
         for port in wanted {
             let protocol = port.protocol;

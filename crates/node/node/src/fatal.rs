@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use control::Control;
-use node_net::transport::Links;
+use node_net::transport::PeerLinks;
 use sorted::SortedSet;
 use tokio::time::sleep;
 
@@ -16,7 +16,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Waits until this node must stop: Raft has failed, the catalog or a member rejects this node, or this hub has missed
 /// a restore of its cluster. Being suspected in gossip is not fatal.
-pub(crate) async fn failure(control: &Control, links: &Links) -> StartError {
+pub(crate) async fn failure(control: &Control, links: &PeerLinks) -> StartError {
     let mut catalogs = control.watch();
     let mut reported = SortedSet::new();
     let failure = loop {

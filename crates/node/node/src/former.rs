@@ -19,7 +19,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::sleep;
 
 use crate::error::{Result, StartError};
-use crate::join::Join;
+use crate::join::ClusterJoin;
 use crate::plan::NodePlan;
 use crate::storage;
 
@@ -70,7 +70,7 @@ pub(crate) fn has_rejoined(data: &Path) -> bool {
 ///
 /// The node's slot (the partition number of its logs in gossip topics) may now belong to another node, so the next
 /// start moves the data into a subdirectory.
-pub(crate) async fn until_forgotten(data: &Path, join: &Join) -> StartError {
+pub(crate) async fn until_forgotten(data: &Path, join: &ClusterJoin) -> StartError {
     let member = join.control.identity().member;
     match member.filter(|_| has_rejoined(data)) {
         Some(member) if !join.is_known().await => match begin_setting_aside(data, member.cluster) {

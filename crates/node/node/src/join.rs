@@ -21,7 +21,7 @@ use std::time::Duration;
 use control::{Control, ControlError, JoinSettings};
 use model::NodeId;
 use node_net::join_progress::JoinProgress;
-use node_net::transport::Links;
+use node_net::transport::PeerLinks;
 use serde::Serialize;
 use sorted::SortedSet;
 use system::SystemClock;
@@ -32,9 +32,9 @@ use self::defaults::TopicDefaults;
 use self::formation::FormationRules;
 use self::id_offer::{IdOffer, IdRequest};
 use self::messages::{Candidate, ProbeRequest};
-use self::peer_ports::PeerPorts;
+use self::peer_ports::PeerPortCache;
 pub(crate) use self::search::SharedFormation;
-use self::search::{Search, SearchOutcome};
+use self::search::{ClusterSearch, SearchOutcome};
 use self::sources::PeerSources;
 use crate::error::Result;
 use crate::plan::NodePlan;
@@ -65,15 +65,15 @@ pub enum JoinOutcome {
 
 /// Registers this process (boot) of the node with its cluster.
 #[derive(Debug)]
-pub(crate) struct Join {
+pub(crate) struct ClusterJoin {
     pub control: Control,
-    pub links: Links,
+    pub links: PeerLinks,
     /// The state machine that decides whether to found or join a cluster. `None` if the node was already a member when
     /// it started.
     pub formation: Option<Arc<SharedFormation>>,
     pub progress: JoinProgress,
     pub sources: PeerSources,
-    ports: PeerPorts,
+    ports: PeerPortCache,
     defaults: TopicDefaults,
     introduction: JoinSettings,
     /// The node's name in the peers file, if the cluster may choose its id.
@@ -86,12 +86,12 @@ pub(crate) struct Join {
     on_wait: fn(&str),
 }
 
-impl Join {
+impl ClusterJoin {
     pub(crate) fn new(
         node: &NodePlan,
         own: &NodeAddresses,
         control: &Control,
-        links: &Links,
+        links: &PeerLinks,
         clock: SystemClock,
         on_wait: fn(&str),
     ) -> Self {
@@ -113,7 +113,7 @@ impl Join {
             formation: None,
             progress: JoinProgress::new((!plan.is_edge).then(|| own.peer.clone())),
             sources,
-            ports: PeerPorts::default(),
+            ports: PeerPortCache::default(),
             defaults: TopicDefaults::of(&node.broker),
             introduction: JoinSettings {
                 id: plan.wanted,
@@ -250,7 +250,7 @@ impl Join {
             certified_id: self.certified_id,
             registration,
         };
-        let search = Search::new(formation, Arc::new(client), self.sources.clone());
+        let search = ClusterSearch::new(formation, Arc::new(client), self.sources.clone());
         match search.run(self.on_wait).await? {
             SearchOutcome::Founder => self.found().await,
             SearchOutcome::Joined(outcome) => {

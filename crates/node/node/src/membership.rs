@@ -10,7 +10,7 @@ use std::time::Duration;
 use catalog::{Catalog, Node};
 use control::Control;
 use model::Entropy as _;
-use node_net::transport::Links;
+use node_net::transport::PeerLinks;
 use peer::membership::{
     GossipInbox, GossipOptions, MemberId, Membership as _, RegisteredMember, SwimTimings,
 };
@@ -40,7 +40,7 @@ pub(crate) struct Membership {
 
 impl Membership {
     /// Starts gossip. The node must be registered.
-    pub(crate) async fn start(self, control: &Control, links: &Links) -> Result {
+    pub(crate) async fn start(self, control: &Control, links: &PeerLinks) -> Result {
         let address = address(&self.own.peer, self.own.peer_bind, links.peers().own_ip()).await;
         let identity = control.identity();
         let registered = identity.member.zip(identity.confirmed);
@@ -76,7 +76,7 @@ impl Membership {
     }
 }
 
-pub(crate) async fn follow_member_list(control: Control, links: Links) {
+pub(crate) async fn follow_member_list(control: Control, links: PeerLinks) {
     let mut catalogs = control.watch();
     catalogs.mark_changed();
     while catalogs.changed().await.is_ok() {
@@ -84,7 +84,7 @@ pub(crate) async fn follow_member_list(control: Control, links: Links) {
     }
 }
 
-fn update_member_list(catalog: &Catalog, links: &Links) {
+fn update_member_list(catalog: &Catalog, links: &PeerLinks) {
     let book = links.book();
     let gossip = links.gossip();
     let listed = |node: &Arc<Node>| {

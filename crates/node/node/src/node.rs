@@ -13,7 +13,7 @@ use futures_util::future::LocalBoxFuture;
 use http_api::BrokerMap;
 use model::NodeId;
 use node_net::cluster::{LEADER_TRANSFER_TIMEOUT, NodeCluster};
-use node_net::transport::{Links, services};
+use node_net::transport::{PeerLinks, services};
 use peer::membership::Gossip;
 use system::{OsEntropy, SystemClock};
 use tokio::task::JoinSet;
@@ -23,10 +23,10 @@ use crate::doors::Doors;
 use crate::error::{Result, StartError};
 use crate::extra_ports::PortProtocol;
 use crate::join::service::JoinResponder;
-use crate::join::{Join, JoinOutcome};
+use crate::join::{ClusterJoin, JoinOutcome};
 use crate::membership::{self, Membership};
 use crate::plan::NodePlan;
-use crate::ports::{NodeAddresses, Ports};
+use crate::ports::{NodeAddresses, NodePorts};
 use crate::storage::{self, PendingStore, RequiredFiles};
 use crate::{PeerAddress, fatal, former, notices};
 
@@ -59,7 +59,7 @@ struct Registration {
 pub struct Node {
     pub own: NodeAddresses,
     pub member: Member,
-    links: Links,
+    links: PeerLinks,
     control: Control,
     registration: Registration,
     broker: Broker,
@@ -79,7 +79,7 @@ impl Node {
 
     async fn start_parts(plan: &mut NodePlan, on_wait: fn(&str)) -> Result<Self> {
         // Bind the ports first, so that a second node started by mistake fails before it touches the data directory.
-        let ports = Ports::bind(plan).await?;
+        let ports = NodePorts::bind(plan).await?;
         let disk = storage::lock(&plan.data)?;
         former::finish_moves(&plan.data).map_err(StartError::during("move former data"))?;
         let own = ports.own;
@@ -91,13 +91,13 @@ impl Node {
         let state = loaded.observer();
         let (gossip, inbox) = Gossip::new();
         let security = plan.cluster.identify(&plan.data, Some(&state))?;
-        let links = Links::new(security.clone(), state, gossip, clock, plan.failure_grace());
+        let links = PeerLinks::new(security.clone(), state, gossip, clock, plan.failure_grace());
         let control = start_control(loaded, &links, clock).await?;
         storage::record_boot(plan, &control).await?;
 
         // The store recovers while the node joins its cluster.
         let store = PendingStore::begin(plan, disk).await?;
-        let join = Join::new(plan, &own, &control, &links, clock, on_wait);
+        let join = ClusterJoin::new(plan, &own, &control, &links, clock, on_wait);
         let join = Arc::new(join.with_certified_id(security.node()));
         let (listener, socket) = ports.peer.unzip();
         let responder = Box::new(JoinResponder::new(&join));
@@ -214,7 +214,7 @@ impl fmt::Debug for Node {
 
 async fn start_control(
     loaded: LoadedControl,
-    links: &Links,
+    links: &PeerLinks,
     clock: SystemClock,
 ) -> Result<Control> {
     let deps = ControlDeps {
@@ -229,7 +229,7 @@ async fn start_control(
 
 /// Keeps this node reachable for other nodes. An edge node maintains its connections to the hubs, and a hub checks that its
 /// advertised name resolves.
-async fn stay_reachable(join: Arc<Join>, own: PeerAddress) {
+async fn stay_reachable(join: Arc<ClusterJoin>, own: PeerAddress) {
     if join.control.is_edge() {
         crate::edge::connect_to_hubs(join).await;
     } else {
@@ -237,7 +237,7 @@ async fn stay_reachable(join: Arc<Join>, own: PeerAddress) {
     }
 }
 
-fn spawn_cluster_tasks(tasks: &mut JoinSet<()>, cluster: Arc<NodeCluster>, join: Arc<Join>) {
+fn spawn_cluster_tasks(tasks: &mut JoinSet<()>, cluster: Arc<NodeCluster>, join: Arc<ClusterJoin>) {
     let control = cluster.control.clone();
     let links = cluster.links.clone();
     tasks.spawn(crate::encryption::warn_while_mixed(control.clone()));
@@ -258,7 +258,7 @@ fn spawn_cluster_tasks(tasks: &mut JoinSet<()>, cluster: Arc<NodeCluster>, join:
 }
 
 impl Registration {
-    fn spawn(join: Arc<Join>, membership: Option<Membership>) -> Self {
+    fn spawn(join: Arc<ClusterJoin>, membership: Option<Membership>) -> Self {
         let mut task = JoinSet::new();
         task.spawn(async move {
             let entry = join.run().await?;
@@ -286,7 +286,7 @@ impl Registration {
         }
     }
 
-    async fn until_readable(&mut self, plan: &NodePlan, join: &Join) -> Result {
+    async fn until_readable(&mut self, plan: &NodePlan, join: &ClusterJoin) -> Result {
         tokio::select! {
             readable = self.unless_failed(join.progress.wait_until_readable()) => readable,
             forgotten = former::until_forgotten(&plan.data, join) => Err(forgotten),
@@ -326,7 +326,7 @@ impl Registration {
 }
 
 /// Returns a callback that adds the addresses in a discovery map to the address book.
-fn map_listener(control: &Control, links: &Links) -> impl Fn(BrokerMap) + Clone + use<> {
+fn map_listener(control: &Control, links: &PeerLinks) -> impl Fn(BrokerMap) + Clone + use<> {
     let catalogs = control.watch();
     let links = links.clone();
     move |map| {

@@ -12,8 +12,8 @@ use tokio::time::timeout;
 
 use crate::PeerAddress;
 use crate::error::{Result, StartError};
-use crate::extra_ports::{ExtraPorts, WantedPort};
-use crate::join::Join;
+use crate::extra_ports::{ExtraPorts, RequestedPort};
+use crate::join::ClusterJoin;
 use crate::listen::BoundPort;
 use crate::plan::NodePlan;
 use crate::port_plan::PortPlan;
@@ -23,7 +23,7 @@ use crate::port_plan::PortPlan;
 const LISTEN_DELAY: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
-pub(crate) struct Ports {
+pub(crate) struct NodePorts {
     pub http: HttpPort,
     /// The peer port for calls and for gossip. An edge node has none.
     pub peer: Option<(TcpListener, UdpSocket)>,
@@ -49,7 +49,7 @@ pub struct NodeAddresses {
     pub addresses: Addresses,
 }
 
-impl Ports {
+impl NodePorts {
     /// Binds all ports. Fails if an address is in use, is not local, or cannot be resolved.
     pub(crate) async fn bind(plan: &NodePlan) -> Result<Self> {
         let ports = PortPlan::resolve(plan).await?;
@@ -76,7 +76,7 @@ impl HttpPort {
     pub(crate) async fn until(
         self,
         plan: &NodePlan,
-        join: &Join,
+        join: &ClusterJoin,
         own: &NodeAddresses,
         ready: impl Future<Output = Result>,
     ) -> Result<Self> {
@@ -119,7 +119,7 @@ impl HttpPort {
             Self::Bound { http, peer_port } => {
                 let own = [http.local.port(), peer_port];
                 let main = http.listen()?;
-                let extra = ExtraPorts::open(WantedPort::all(plan), own).await;
+                let extra = ExtraPorts::open(RequestedPort::all(plan), own).await;
                 for warning in extra.summary().warnings {
                     tracing::warn!("{warning}");
                 }

@@ -12,7 +12,7 @@ use seglog::seal::verify_keys;
 use tempfile::TempDir;
 
 use crate::error::{Result, StartError};
-use crate::extra_ports::{ExtraPorts, WantedPort};
+use crate::extra_ports::{ExtraPorts, RequestedPort};
 use crate::listen::{BoundPort, ListenError};
 use crate::plan::NodePlan;
 use crate::port_plan::PortPlan;
@@ -52,7 +52,7 @@ async fn check_ports(plan: &NodePlan, is_released: impl Fn(u16) -> bool) -> Resu
     let _http = unless_released(ports.bind_http().and_then(BoundPort::listen), &is_released)?;
     let _peer = unless_released(ports.bind_peer().await, &is_released)?;
     let own = [plan.http.port(), ports.peer.port()];
-    let mut extra = WantedPort::all(plan);
+    let mut extra = RequestedPort::all(plan);
     extra.retain(|it| own.contains(&it.bind.port()) || !is_released(it.bind.port()));
     Ok(ExtraPorts::open(extra, own).await.summary().warnings)
 }

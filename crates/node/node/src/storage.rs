@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use broker::environment::Cluster;
 use broker::{Broker, StandaloneCluster};
-use catalog::{Catalog, Encryption, EncryptionRequired};
+use catalog::{Catalog, Encryption, EncryptionRefusal};
 use control::{Control, ControlOptions, LoadedControl, Timings};
 use files::data_directory::{ENGINE_MARKER, NODE_LOCK};
 use futures_util::future::BoxFuture;
@@ -173,7 +173,7 @@ impl PendingStore {
     /// joins, but a member that runs an earlier release does not.
     pub(crate) fn check_encryption(&self, catalog: &Catalog) -> Result {
         match self {
-            Self::Deferred(_) if catalog.encrypts() => Err(EncryptionRequired::NoKey.into()),
+            Self::Deferred(_) if catalog.encrypts() => Err(EncryptionRefusal::NoKey.into()),
             _ => Ok(()),
         }
     }

@@ -23,6 +23,6 @@ pub use log::{Log, LogOptions, LogStore, StepOutcome};
 pub use seal::Sealer;
 pub use sqlite::{SqliteOptions, SqliteStore};
 pub use store::{
-    AppendDone, AppendError, AppendWaits, Appender, Bounds, FinishedPart, Health,
+    AppendDone, AppendError, AppendWaits, Appender, Bounds, CompactionUnit, Health,
     PartitionSettings, ReadError, Reader, RetentionCutoff, Store, StoreError, WaitStats,
 };

@@ -74,7 +74,7 @@ use self::partition::Partition;
 use self::poison::PoisonState;
 use self::queue::Queue;
 use self::retain::PendingDeletions;
-use self::waits::WaitCounts;
+use self::waits::WaitMeter;
 use self::wake::WakeSignals;
 
 pub use options::LogOptions;
@@ -125,7 +125,7 @@ pub struct Log {
     /// True after the reserve file (see `full.rs`) was deleted. Some of the space that it released may still be free.
     reserve_released: AtomicBool,
     closed: AtomicBool,
-    waits: WaitCounts,
+    waits: WaitMeter,
     wakes: WakeSignals,
 }
 

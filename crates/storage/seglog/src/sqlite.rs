@@ -50,14 +50,14 @@ use crate::disk::{lock_directory, wrong_engine};
 use crate::log::trim_leading_gap;
 use crate::seal::{self, Sealer};
 use crate::{
-    AppendDone, AppendError, AppendWaits, Appender, Bounds, Disk, DiskFile, DiskSpace,
-    FinishedPart, Frame, Health, PartitionSettings, ReadError, Reader, RetentionCutoff, Store,
+    AppendDone, AppendError, AppendWaits, Appender, Bounds, CompactionUnit, Disk, DiskFile,
+    DiskSpace, Frame, Health, PartitionSettings, ReadError, Reader, RetentionCutoff, Store,
     StoreError,
 };
 use change::{Change, NewStart};
 use fault::Fault;
 use growth::Preallocator;
-use read::Readers;
+use read::ReaderPool;
 use reserve::DiskReserve;
 use sharing::LockingMode;
 use state::SharedState;
@@ -65,7 +65,7 @@ use writer::Writer;
 
 pub use schema::DATABASE_FILE;
 
-/// The size at which a [`crate::FinishedPart`] ends at the latest. It is small because compaction rewrites each part in
+/// The size at which a [`crate::CompactionUnit`] ends at the latest. It is small because compaction rewrites each part in
 /// one transaction.
 const PART_BYTES_MAX: u64 = 8 << 20;
 /// The subdirectory whose presence shows that a data directory belongs to the log engine.
@@ -96,7 +96,7 @@ impl Default for SqliteOptions {
 
 pub struct SqliteStore {
     shared: Arc<SharedState>,
-    readers: Readers,
+    readers: ReaderPool,
     sealer: Option<Arc<Sealer>>,
     writer: Mutex<Option<JoinHandle<()>>>,
     /// For each partition, the offset at which retention has requested the equivalent of a segment roll. The rows
@@ -152,7 +152,7 @@ impl SqliteStore {
             .spawn(move || writer.run())
             .map_err(|source| io_error("start the writer thread", source))?;
 
-        let readers = Readers::new(path, sharing);
+        let readers = ReaderPool::new(path, sharing);
         Ok(Self {
             shared,
             rolled_before: Mutex::default(),
@@ -315,7 +315,7 @@ impl Store for SqliteStore {
         self.change(Change::Restore { partition, batches })
     }
 
-    fn finished(&self, partition: PartitionId) -> Result<Vec<FinishedPart>, ReadError> {
+    fn finished(&self, partition: PartitionId) -> Result<Vec<CompactionUnit>, ReadError> {
         let place = self.shared.place(partition)?;
         let part_bytes = place.settings.segment_bytes.min(PART_BYTES_MAX);
         self.readers

@@ -72,7 +72,7 @@ pub trait Store: Appender + Reader + fmt::Debug + Send + Sync + 'static {
 
     /// Returns the offset ranges of a partition that receive no more appends and can be compacted, in order. In the log
     /// engine, these are the rolled segments.
-    fn finished(&self, partition: PartitionId) -> Result<Vec<FinishedPart>, ReadError> {
+    fn finished(&self, partition: PartitionId) -> Result<Vec<CompactionUnit>, ReadError> {
         let _ = partition;
         Ok(Vec::new())
     }
@@ -215,7 +215,7 @@ pub struct RetentionCutoff {
 
 /// A range of a partition that receives no more appends: the unit of compaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FinishedPart {
+pub struct CompactionUnit {
     pub offsets: Range<Offset>,
     pub bytes: u64,
 }

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use model::Rng;
-use simdisk::{Crash, OpKind, SimDisk};
+use simdisk::{CrashMode, OpKind, SimDisk};
 
 use crate::check::recovery::StoreContents;
 use crate::check::{S3, Violation};
@@ -52,7 +52,7 @@ impl OverwritePolicy {
 }
 
 #[derive(Debug)]
-struct Faults {
+struct EnabledFaults {
     rewrites: OverwritePolicy,
     power: bool,
     writes: bool,
@@ -63,7 +63,7 @@ struct Faults {
     rot: bool,
 }
 
-impl Faults {
+impl EnabledFaults {
     fn draw(seed: u64, rng: &mut Rng) -> Self {
         let rewrites = OverwritePolicy::of(seed);
         Self {
@@ -93,7 +93,7 @@ pub fn trace(seed: u64) -> Result<String, Violation> {
 
 fn live(driver: &mut Driver, seed: u64) -> Result<ChaosReport, Violation> {
     let mut rng = Rng::new(seed ^ 0xc4a0_5000);
-    let mut faults = Faults::draw(seed, &mut rng);
+    let mut faults = EnabledFaults::draw(seed, &mut rng);
     driver
         .disk
         .set_copy_on_write(faults.rewrites == OverwritePolicy::Copied);
@@ -120,7 +120,7 @@ fn live(driver: &mut Driver, seed: u64) -> Result<ChaosReport, Violation> {
 fn one_step(
     driver: &mut Driver,
     step: Step,
-    faults: &Faults,
+    faults: &EnabledFaults,
     rng: &mut Rng,
 ) -> Result<u64, Violation> {
     inject(driver, faults, rng);
@@ -149,7 +149,7 @@ fn one_step(
     Ok(0)
 }
 
-fn inject(driver: &Driver, faults: &Faults, rng: &mut Rng) {
+fn inject(driver: &Driver, faults: &EnabledFaults, rng: &mut Rng) {
     let disk = &driver.disk;
     if faults.writes && rng.chance(1) {
         disk.fail(OpKind::Write, "", rng.below(4));
@@ -183,7 +183,7 @@ fn inject(driver: &Driver, faults: &Faults, rng: &mut Rng) {
 }
 
 /// Restarts a stopped store, with or without a power cut. Returns the number of restarts.
-fn revive(driver: &mut Driver, faults: &Faults, rng: &mut Rng) -> Result<u64, Violation> {
+fn revive(driver: &mut Driver, faults: &EnabledFaults, rng: &mut Rng) -> Result<u64, Violation> {
     if !driver.has_stopped() {
         return Ok(0);
     }
@@ -197,7 +197,7 @@ fn revive(driver: &mut Driver, faults: &Faults, rng: &mut Rng) -> Result<u64, Vi
 }
 
 /// Cuts the power, and sometimes cuts it again during recovery.
-fn power_cut(driver: &mut Driver, faults: &Faults, rng: &mut Rng) -> Result<(), Violation> {
+fn power_cut(driver: &mut Driver, faults: &EnabledFaults, rng: &mut Rng) -> Result<(), Violation> {
     let mut found = driver.disk.crash(pick(rng), rng.next());
     driver.kill_process()?;
     while rng.chance(25) {
@@ -213,7 +213,7 @@ fn power_cut(driver: &mut Driver, faults: &Faults, rng: &mut Rng) -> Result<(), 
 ///
 /// The limit is set only if space faults are enabled. The choice depends on usage rather than the RNG, so that other
 /// random choices are unaffected.
-fn fill_before_a_start(disk: &SimDisk, faults: &Faults) {
+fn fill_before_a_start(disk: &SimDisk, faults: &EnabledFaults) {
     let used = disk.used();
     let tight = faults.space && !used.is_multiple_of(3);
     // On copy-on-write disks, recovery needs free space to rewrite the last group commit.
@@ -224,8 +224,8 @@ fn fill_before_a_start(disk: &SimDisk, faults: &Faults) {
     disk.set_capacity(tight.then_some(used + least + used % 5_000));
 }
 
-fn pick(rng: &mut Rng) -> Crash {
-    *rng.pick(&Crash::ALL).unwrap_or(&Crash::Torn)
+fn pick(rng: &mut Rng) -> CrashMode {
+    *rng.pick(&CrashMode::ALL).unwrap_or(&CrashMode::Torn)
 }
 
 /// Flips random bits while the store is open, and checks that reads report the damage (S3).

@@ -9,7 +9,7 @@ use std::thread;
 
 use model::Rng;
 use parking_lot::Mutex;
-use simdisk::{Crash, Op, SimDisk};
+use simdisk::{CrashMode, Op, SimDisk};
 
 use crate::check::recovery::{self, StoreContents};
 use crate::check::{S2, Violation};
@@ -105,7 +105,7 @@ fn watch(driver: &Driver, run: CrashRun, progress: &Arc<Mutex<Progress>>) {
         }
         let history = history.lock();
         progress.report.crash_points += 1;
-        for crash in Crash::ALL {
+        for crash in CrashMode::ALL {
             progress.report.recoveries += 1;
             if let Err(violation) = cut(disk, op, crash, run, &history) {
                 progress.violation = Some(violation.at(format!("{} at [{op}]", crash.as_str())));
@@ -118,7 +118,7 @@ fn watch(driver: &Driver, run: CrashRun, progress: &Arc<Mutex<Progress>>) {
 fn cut(
     disk: &SimDisk,
     op: &Op,
-    crash: Crash,
+    crash: CrashMode,
     run: CrashRun,
     history: &History,
 ) -> Result<(), Violation> {
@@ -158,7 +158,7 @@ fn crash_during_recovery(
         let number = again.op_count() + rng.below(24);
         again.crash_at(number);
         drop(engine::open(&again));
-        let crash = *rng.pick(&Crash::ALL).unwrap_or(&Crash::Torn);
+        let crash = *rng.pick(&CrashMode::ALL).unwrap_or(&CrashMode::Torn);
         let found_disk = again.crash(crash, rng.next());
         let place = || {
             format!(
@@ -186,6 +186,6 @@ fn second_life(driver: &mut Driver, seed: u64) -> Result<(), Violation> {
     driver.step(Step::append(0, 1, 50))?;
     driver.step(Step::Commit)?;
     driver.check_now()?;
-    let crashed = driver.disk.crash(Crash::Torn, seed);
+    let crashed = driver.disk.crash(CrashMode::Torn, seed);
     driver.crash_to(crashed)
 }

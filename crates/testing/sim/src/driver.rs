@@ -17,7 +17,7 @@ use crate::batch::BatchShape;
 use crate::check::recovery;
 use crate::check::{OrViolate, S2, S3, S5, S8, Violation, ensure};
 use crate::engine::{self, Log};
-use crate::history::{History, PartitionHistory, Presence};
+use crate::history::{History, PartitionExistence, PartitionHistory};
 use crate::plan::{self, LONG_SLOT, SLOTS, Step};
 use crate::trace::Trace;
 
@@ -67,7 +67,8 @@ impl Driver {
     ) -> Result<Self, Violation> {
         let mut driver = Self::over(disk, trace);
         let places = 0..history.partitions.len();
-        let present = places.filter(|it| history.partitions[*it].presence == Presence::Present);
+        let present =
+            places.filter(|it| history.partitions[*it].presence == PartitionExistence::Present);
         for (slot, place) in driver.slots.iter_mut().zip(present) {
             *slot = Some(place);
         }
@@ -138,7 +139,7 @@ impl Driver {
         let place = self.slots[slot]?;
         let mut history = self.history.lock();
         let partition = history.at(place);
-        (partition.presence == Presence::Present).then_some((place, partition.id))
+        (partition.presence == PartitionExistence::Present).then_some((place, partition.id))
     }
 
     fn append(&mut self, slot: usize, records: u32, value_bytes: usize) -> Result<(), Violation> {
@@ -182,7 +183,7 @@ impl Driver {
         let id = self.history.lock().at(place).id;
         let Some(log) = &self.log else { return Ok(()) };
         if log.create_partitions(&[id], settings).is_ok() {
-            self.history.lock().at(place).presence = Presence::Present;
+            self.history.lock().at(place).presence = PartitionExistence::Present;
             self.slots[slot] = Some(place);
         }
         Ok(())
@@ -195,13 +196,13 @@ impl Driver {
         let Some(log) = &self.log else {
             return Ok(());
         };
-        self.history.lock().at(place).presence = Presence::Leaving;
+        self.history.lock().at(place).presence = PartitionExistence::Leaving;
         if log.drop_partitions(&[id]).is_ok() {
             let has_waiting = self.history.lock().at(place).has_waiting();
             ensure(!has_waiting, S5, || {
                 format!("{id}: dropped before an earlier append")
             })?;
-            self.history.lock().at(place).presence = Presence::Gone;
+            self.history.lock().at(place).presence = PartitionExistence::Gone;
             self.slots[slot] = None;
         }
         Ok(())

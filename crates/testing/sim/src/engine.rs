@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use seglog::log::LogOptions;
 use seglog::{Health, StoreError};
-use simdisk::{Crash, SimDisk};
+use simdisk::{CrashMode, SimDisk};
 
 pub(crate) use seglog::log::Log;
 
@@ -44,7 +44,7 @@ pub(crate) fn has_stopped(log: &Log) -> bool {
 }
 
 pub(crate) fn copy(disk: &SimDisk) -> SimDisk {
-    disk.crash(Crash::KeepAll, 0)
+    disk.crash(CrashMode::KeepAll, 0)
 }
 
 pub(crate) fn is_index(path: &str) -> bool {

@@ -5,7 +5,7 @@
 
 use model::Rng;
 use seglog::{ReadError, StoreError};
-use simdisk::{Crash, SimDisk};
+use simdisk::{CrashMode, SimDisk};
 use wire::Batch;
 
 use crate::check::recovery::{self, PartitionContents, StoreContents};
@@ -28,7 +28,7 @@ pub struct FlipReport {
 }
 
 #[derive(Debug, Clone, Copy)]
-enum State {
+enum ShutdownKind {
     Closed,
     /// Killed while idle, after the last group commit was confirmed, with records still in the journal.
     Killed,
@@ -37,7 +37,7 @@ enum State {
 /// Runs `steps` workload steps, then flips bits in every file, including `per_page` random bits per 4 KiB.
 pub fn explore(seed: u64, steps: usize, per_page: u64) -> Result<FlipReport, Violation> {
     let mut report = FlipReport::default();
-    for state in [State::Closed, State::Killed] {
+    for state in [ShutdownKind::Closed, ShutdownKind::Killed] {
         let disk = leave(seed, steps, state)?;
         let expected = baseline(&disk)?;
         for (path, len) in disk.files() {
@@ -52,14 +52,14 @@ pub fn explore(seed: u64, steps: usize, per_page: u64) -> Result<FlipReport, Vio
 }
 
 /// Runs the workload and returns the resulting disk.
-fn leave(seed: u64, steps: usize, state: State) -> Result<SimDisk, Violation> {
+fn leave(seed: u64, steps: usize, state: ShutdownKind) -> Result<SimDisk, Violation> {
     let mut driver = Driver::new(seed, Trace::OFF)?;
     for step in plan::steps(seed, steps) {
         driver.step(step)?;
     }
     match state {
-        State::Closed => driver.step(Step::Reopen)?,
-        State::Killed => {
+        ShutdownKind::Closed => driver.step(Step::Reopen)?,
+        ShutdownKind::Killed => {
             driver.step(Step::Flush)?;
             for slot in 0..plan::SLOTS {
                 driver.step(Step::append(slot, 2, 700))?;
@@ -69,10 +69,10 @@ fn leave(seed: u64, steps: usize, state: State) -> Result<SimDisk, Violation> {
         }
     }
     driver.check_now()?;
-    if matches!(state, State::Closed) {
+    if matches!(state, ShutdownKind::Closed) {
         driver.close();
     }
-    Ok(driver.disk.crash(Crash::KeepAll, seed))
+    Ok(driver.disk.crash(CrashMode::KeepAll, seed))
 }
 
 fn baseline(disk: &SimDisk) -> Result<StoreContents, Violation> {

@@ -35,7 +35,7 @@ pub(crate) struct Ack {
 pub(crate) struct PartitionHistory {
     pub(crate) id: PartitionId,
     pub(crate) settings: PartitionSettings,
-    pub(crate) presence: Presence,
+    pub(crate) presence: PartitionExistence,
     pub(crate) entries: Vec<Entry>,
     /// Lower bound on the log start offset.
     pub(crate) start: Offset,
@@ -48,7 +48,7 @@ pub(crate) struct PartitionHistory {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Presence {
+pub(crate) enum PartitionExistence {
     /// Creation was requested but not confirmed.
     Unsure,
     Present,
@@ -87,7 +87,7 @@ impl History {
                 index: PartitionIndex(0),
             },
             settings,
-            presence: Presence::Unsure,
+            presence: PartitionExistence::Unsure,
             entries: Vec::new(),
             start: Offset::ZERO,
             start_max: Offset::ZERO,
@@ -359,10 +359,10 @@ impl PartitionHistory {
 
     fn adopt(&mut self, bounds: Option<Bounds>) {
         let Some(bounds) = bounds else {
-            self.presence = Presence::Gone;
+            self.presence = PartitionExistence::Gone;
             return;
         };
-        self.presence = Presence::Present;
+        self.presence = PartitionExistence::Present;
         self.start = bounds.start;
         self.start_max = bounds.start;
         self.start_unsure = false;

@@ -253,7 +253,7 @@ fn every_cluster(args: &Args) -> Result<(), String> {
     let mut acknowledged = 0;
     let mut starts = 0;
     let mut leaders = 0;
-    let mut faults = whole::Faults::default();
+    let mut faults = whole::FaultCounts::default();
     for report in run_seeds(args, "cluster", whole::run)? {
         agreed += report.agreed;
         acknowledged += report.acknowledged;

@@ -1,6 +1,6 @@
 //! Scripts for the sequences of faults that random schedules reach only once in hundreds of seeds.
 
-use simdisk::{Crash, OpKind};
+use simdisk::{CrashMode, OpKind};
 
 use crate::check::{Violation, ensure};
 use crate::cluster::replicas::{gossip, late_writes};
@@ -45,7 +45,7 @@ fn run_storage(seed: u64, round: u64, script: Script) -> Result<(), Violation> {
         make_journal_file(&mut driver)?;
     }
     script(&mut driver)?;
-    driver.crash_to(driver.disk.crash(Crash::LoseAll, seed))
+    driver.crash_to(driver.disk.crash(CrashMode::LoseAll, seed))
 }
 
 /// Fails a journal sync and restarts the process. Recovery then finds a record in the page cache that the disk does not

@@ -8,12 +8,12 @@ use std::io;
 use sorted::SortedSet;
 
 use super::tree::{FileNode, Inode, Node};
-use super::world::World;
+use super::world::DiskState;
 
 pub(super) const BLOCK_BYTES: u64 = 4096;
 
 #[derive(Debug, Clone, Default)]
-pub(super) struct Blocks {
+pub(super) struct CopyOnWriteBlocks {
     /// Blocks written since the last sync. Until the next sync they are overwritten in place.
     fresh: SortedSet<u64>,
     /// The number of old blocks that the next sync frees.
@@ -22,7 +22,7 @@ pub(super) struct Blocks {
     shared: SortedSet<u64>,
 }
 
-impl Blocks {
+impl CopyOnWriteBlocks {
     pub(super) const fn held_bytes(&self) -> u64 {
         self.held * BLOCK_BYTES
     }
@@ -34,7 +34,7 @@ impl Blocks {
     }
 }
 
-impl World {
+impl DiskState {
     pub(super) fn set_copy_on_write(&mut self, copies: bool) {
         self.copies_on_write = copies;
     }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use super::oplog::OpKind;
 use super::tree::{self, Change, FileNode, Inode, Node};
-use super::world::{self, World};
+use super::world::{self, DiskState};
 
-impl World {
+impl DiskState {
     pub(super) fn len_of(&self, inode: Inode) -> io::Result<u64> {
         if self.is_off() {
             Err(world::off())

@@ -9,7 +9,7 @@ const SECTOR_BYTES: usize = 512;
 
 /// The fate of unsynced changes in a power cut. Synced changes always survive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Crash {
+pub enum CrashMode {
     LoseAll,
     KeepAll,
     /// Random sectors of each write and random directory changes survive.
@@ -18,7 +18,7 @@ pub enum Crash {
     Reordered,
 }
 
-impl Crash {
+impl CrashMode {
     pub const ALL: [Self; 4] = [Self::LoseAll, Self::KeepAll, Self::Torn, Self::Reordered];
 
     pub const fn as_str(self) -> &'static str {
@@ -34,7 +34,7 @@ impl Crash {
 /// Returns the inodes that exist after the power cut.
 pub(super) fn survivors(
     nodes: &SortedMap<Inode, Node>,
-    crash: Crash,
+    crash: CrashMode,
     rng: &mut Rng,
 ) -> SortedMap<Inode, Node> {
     let odds = SurvivalProbability::draw(crash, rng);
@@ -64,19 +64,19 @@ struct SurvivalProbability {
 }
 
 impl SurvivalProbability {
-    fn draw(crash: Crash, rng: &mut Rng) -> Self {
+    fn draw(crash: CrashMode, rng: &mut Rng) -> Self {
         let percent = match crash {
-            Crash::LoseAll => 0,
-            Crash::KeepAll => 100,
+            CrashMode::LoseAll => 0,
+            CrashMode::KeepAll => 100,
             // Each of these survival rates exposes different bugs.
-            Crash::Torn | Crash::Reordered => [15, 50, 85]
+            CrashMode::Torn | CrashMode::Reordered => [15, 50, 85]
                 .get(rng.below(3) as usize)
                 .copied()
                 .unwrap_or(50),
         };
         Self {
             percent,
-            by_sector: crash == Crash::Torn,
+            by_sector: crash == CrashMode::Torn,
         }
     }
 

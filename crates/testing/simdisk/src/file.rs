@@ -8,17 +8,17 @@ use model::Timestamp;
 use system::DiskFile;
 
 use super::tree::Inode;
-use super::{Machine, run};
+use super::{DiskDevice, run};
 
 /// An open file, which stays usable after it is unlinked, as on a real disk.
 pub(super) struct SimFile {
-    machine: Arc<Machine>,
+    machine: Arc<DiskDevice>,
     path: Arc<str>,
     inode: Inode,
 }
 
 impl SimFile {
-    pub(super) fn new(machine: Arc<Machine>, path: &str, inode: Inode) -> Self {
+    pub(super) fn new(machine: Arc<DiskDevice>, path: &str, inode: Inode) -> Self {
         let path = Arc::from(path);
         machine.world.lock().opened(&path);
         Self {

@@ -8,8 +8,8 @@
 //!
 //! | fault | API |
 //! |---|---|
-//! | unsynced writes are lost, torn by sector, or reordered | [`Crash`] |
-//! | unsynced directory changes are lost | [`Crash`] |
+//! | unsynced writes are lost, torn by sector, or reordered | [`CrashMode`] |
+//! | unsynced directory changes are lost | [`CrashMode`] |
 //! | an operation fails once; a failed sync marks dirty pages as clean | [`SimDisk::fail`] |
 //! | the disk is full | [`SimDisk::set_capacity`] |
 //! | overwrites need space | [`SimDisk::set_copy_on_write`], [`SimDisk::copy_all_files`] |
@@ -35,34 +35,34 @@ use model::Rng;
 use parking_lot::Mutex;
 use system::{Disk, DiskFile};
 
-pub use crash::Crash;
+pub use crash::CrashMode;
 pub use oplog::{Op, OpKind};
 
-use self::world::World;
+use self::world::DiskState;
 
 /// A callback that runs after each modifying operation, before the operation returns.
 pub type Observer = Box<dyn FnMut(&SimDisk, &Op) + Send>;
 
 /// One process's handle to a simulated disk. Dropping it releases its lock.
 pub struct SimDisk {
-    machine: Arc<Machine>,
+    machine: Arc<DiskDevice>,
     process: u64,
 }
 
 /// The disk itself, shared by all handles and open files.
-struct Machine {
-    world: Mutex<World>,
+struct DiskDevice {
+    world: Mutex<DiskState>,
     // The observer has its own lock, so that it can inspect the disk.
     observer: Mutex<Option<Observer>>,
 }
 
 impl SimDisk {
     pub fn new(seed: u64) -> Self {
-        Self::from_world(World::new(seed))
+        Self::from_world(DiskState::new(seed))
     }
 
-    fn from_world(world: World) -> Self {
-        let machine = Machine {
+    fn from_world(world: DiskState) -> Self {
+        let machine = DiskDevice {
             world: Mutex::new(world),
             observer: Mutex::new(None),
         };
@@ -84,7 +84,7 @@ impl SimDisk {
 
     /// Returns a new disk in the state after a power cut at this moment. This disk is unchanged.
     #[must_use]
-    pub fn crash(&self, crash: Crash, seed: u64) -> Self {
+    pub fn crash(&self, crash: CrashMode, seed: u64) -> Self {
         Self::from_world(self.machine.world.lock().after(crash, Rng::new(seed)))
     }
 
@@ -171,7 +171,7 @@ impl SimDisk {
         *self.machine.observer.lock() = observer;
     }
 
-    fn run<T>(&self, operate: impl FnOnce(&mut World) -> io::Result<T>) -> io::Result<T> {
+    fn run<T>(&self, operate: impl FnOnce(&mut DiskState) -> io::Result<T>) -> io::Result<T> {
         run(&self.machine, operate)
     }
 
@@ -182,8 +182,8 @@ impl SimDisk {
 
 /// Runs one operation and notifies the observer.
 fn run<T>(
-    machine: &Arc<Machine>,
-    operate: impl FnOnce(&mut World) -> io::Result<T>,
+    machine: &Arc<DiskDevice>,
+    operate: impl FnOnce(&mut DiskState) -> io::Result<T>,
 ) -> io::Result<T> {
     let (result, op) = {
         let mut world = machine.world.lock();

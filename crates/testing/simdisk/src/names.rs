@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use super::oplog::OpKind;
 use super::tree::{self, DirNode, FileNode, Inode, NameChange, Node, ROOT};
-use super::world::World;
+use super::world::DiskState;
 
-impl World {
+impl DiskState {
     pub(super) fn open(&mut self, path: &str) -> io::Result<Inode> {
         self.operate(OpKind::Open, path, |world, op| {
             op.inode = world.file_at(path)?;

@@ -22,7 +22,7 @@ fn contents(disk: &SimDisk, path: &str) -> Option<Vec<u8>> {
 #[test]
 fn synced_data_survives_every_crash() {
     let disk = disk_with("a", b"durable");
-    for crash in Crash::ALL {
+    for crash in CrashMode::ALL {
         for seed in 0..20 {
             assert_eq!(
                 contents(&disk.crash(crash, seed), "a").unwrap(),
@@ -41,20 +41,22 @@ fn an_unsynced_write_is_lost_or_kept_as_the_crash_says() {
         .write_at(&[&[1; 2048], &[1; 2048]], 0)
         .unwrap();
     let found = |crash, seed| contents(&disk.crash(crash, seed), "a").unwrap();
-    assert_eq!(found(Crash::LoseAll, 0), [0; 4096]);
-    assert_eq!(found(Crash::KeepAll, 0), [1; 4096]);
+    assert_eq!(found(CrashMode::LoseAll, 0), [0; 4096]);
+    assert_eq!(found(CrashMode::KeepAll, 0), [1; 4096]);
     assert!(
-        (0..20).all(|seed| [vec![0; 4096], vec![1; 4096]].contains(&found(Crash::Reordered, seed)))
+        (0..20).all(|seed| [vec![0; 4096], vec![1; 4096]].contains(&found(CrashMode::Reordered, seed)))
     );
-    let torn = (0..20).map(|seed| found(Crash::Torn, seed)).find(|bytes| {
-        let mut sectors = bytes.chunks(512);
-        assert!(
-            sectors
-                .clone()
-                .all(|sector| sector.iter().all(|byte| *byte == sector[0]))
-        );
-        sectors.any(|sector| sector[0] != bytes[0])
-    });
+    let torn = (0..20)
+        .map(|seed| found(CrashMode::Torn, seed))
+        .find(|bytes| {
+            let mut sectors = bytes.chunks(512);
+            assert!(
+                sectors
+                    .clone()
+                    .all(|sector| sector.iter().all(|byte| *byte == sector[0]))
+            );
+            sectors.any(|sector| sector[0] != bytes[0])
+        });
     assert!(torn.is_some(), "twenty seeds and never a torn write");
 }
 
@@ -66,8 +68,9 @@ fn writes_reach_the_disk_out_of_order() {
     file.write_at(&[&[2; 512]], 512).unwrap();
     let only_second = |bytes: Vec<u8>| bytes[0] == 0 && bytes[512] == 2;
     assert!(
-        (0..50)
-            .any(|seed| only_second(contents(&disk.crash(Crash::Reordered, seed), "a").unwrap()))
+        (0..50).any(|seed| only_second(
+            contents(&disk.crash(CrashMode::Reordered, seed), "a").unwrap()
+        ))
     );
 }
 
@@ -78,22 +81,39 @@ fn a_file_name_is_durable_only_after_a_directory_sync() {
     disk.create("d/e/a").unwrap().sync_data().unwrap();
     disk.sync_dir("d/e").unwrap();
     // The directory itself has no durable name yet.
-    assert_eq!(contents(&disk.crash(Crash::LoseAll, 0), "d/e/a"), None);
+    assert_eq!(contents(&disk.crash(CrashMode::LoseAll, 0), "d/e/a"), None);
     disk.sync_dir("d").unwrap();
     disk.sync_dir("").unwrap();
-    let found = disk.crash(Crash::LoseAll, 0);
+    let found = disk.crash(CrashMode::LoseAll, 0);
     assert_eq!(contents(&found, "d/e/a"), Some(Vec::new()));
 
     disk.rename("d/e/a", "d/e/b").unwrap();
-    assert_eq!(disk.crash(Crash::LoseAll, 0).list("d/e").unwrap(), ["a"]);
-    assert_eq!(disk.crash(Crash::KeepAll, 0).list("d/e").unwrap(), ["b"]);
+    assert_eq!(
+        disk.crash(CrashMode::LoseAll, 0).list("d/e").unwrap(),
+        ["a"]
+    );
+    assert_eq!(
+        disk.crash(CrashMode::KeepAll, 0).list("d/e").unwrap(),
+        ["b"]
+    );
     disk.sync_dir("d/e").unwrap();
-    assert_eq!(disk.crash(Crash::LoseAll, 0).list("d/e").unwrap(), ["b"]);
+    assert_eq!(
+        disk.crash(CrashMode::LoseAll, 0).list("d/e").unwrap(),
+        ["b"]
+    );
 
     disk.remove_dir("d").unwrap();
     assert!(disk.list("d").unwrap().is_empty());
-    assert_eq!(disk.crash(Crash::LoseAll, 0).list("d/e").unwrap(), ["b"]);
-    assert!(disk.crash(Crash::KeepAll, 0).list("").unwrap().is_empty());
+    assert_eq!(
+        disk.crash(CrashMode::LoseAll, 0).list("d/e").unwrap(),
+        ["b"]
+    );
+    assert!(
+        disk.crash(CrashMode::KeepAll, 0)
+            .list("")
+            .unwrap()
+            .is_empty()
+    );
 }
 
 #[test]
@@ -106,7 +126,7 @@ fn a_failed_sync_makes_nothing_durable_even_when_tried_again() {
         disk.fail(OpKind::Sync, "a", 0);
         file.sync_data().unwrap_err();
         file.sync_data().unwrap();
-        contents(&disk.crash(Crash::KeepAll, 0), "a").unwrap() == [0; 512]
+        contents(&disk.crash(CrashMode::KeepAll, 0), "a").unwrap() == [0; 512]
     };
     let count = (0..40).filter(|seed| lost(*seed)).count();
     assert!((5..40).contains(&count), "lost in {count} of 40");
@@ -181,11 +201,11 @@ fn all_operations_fail_after_a_power_cut() {
     disk.sync_dir("").unwrap_err();
     file.len().unwrap_err();
     assert_eq!(
-        contents(&disk.crash(Crash::LoseAll, 0), "a").unwrap(),
+        contents(&disk.crash(CrashMode::LoseAll, 0), "a").unwrap(),
         b"old"
     );
     assert_eq!(
-        contents(&disk.crash(Crash::KeepAll, 0), "a").unwrap(),
+        contents(&disk.crash(CrashMode::KeepAll, 0), "a").unwrap(),
         b"end"
     );
 }
@@ -197,7 +217,7 @@ fn a_flipped_bit_stays_flipped() {
     assert!(!disk.flip_bit("a", 8, 0));
     assert!(!disk.flip_bit("b", 0, 0));
     assert_eq!(
-        contents(&disk.crash(Crash::LoseAll, 0), "a").unwrap()[3],
+        contents(&disk.crash(CrashMode::LoseAll, 0), "a").unwrap()[3],
         128
     );
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use sorted::SortedMap;
 
-use super::blocks::Blocks;
+use super::blocks::CopyOnWriteBlocks;
 
 pub(super) type Inode = u64;
 
@@ -24,7 +24,7 @@ pub(super) struct FileNode {
     pub(super) durable: Vec<u8>,
     pub(super) pending: Vec<Change>,
     pub(super) reserved: u64,
-    pub(super) blocks: Blocks,
+    pub(super) blocks: CopyOnWriteBlocks,
 }
 
 #[derive(Debug, Clone, Default)]

@@ -7,14 +7,14 @@ use std::time::Duration;
 use model::Rng;
 use sorted::SortedMap;
 
-use super::crash::{self, Crash};
+use super::crash::{self, CrashMode};
 use super::oplog::{Op, OpKind};
 use super::tree::{DirNode, FileNode, Inode, Node, ROOT};
 
 const SYNC_COST: Duration = Duration::from_micros(100);
 const OTHER_COST: Duration = Duration::from_micros(2);
 
-pub(super) struct World {
+pub(super) struct DiskState {
     pub(super) nodes: SortedMap<Inode, Node>,
     pub(super) next_inode: Inode,
     next_process: u64,
@@ -46,7 +46,7 @@ enum Verdict {
     Off,
 }
 
-impl World {
+impl DiskState {
     pub(super) fn new(seed: u64) -> Self {
         let root = Node::Dir(DirNode::default());
         Self::with(SortedMap::from([(ROOT, root)]), ROOT + 1, Rng::new(seed))
@@ -72,7 +72,7 @@ impl World {
     }
 
     /// Returns the state after a power cut, without pending faults, lock, capacity limit or reflink copy.
-    pub(super) fn after(&self, crash: Crash, mut rng: Rng) -> Self {
+    pub(super) fn after(&self, crash: CrashMode, mut rng: Rng) -> Self {
         let nodes = crash::survivors(&self.nodes, crash, &mut rng);
         Self {
             copies_on_write: self.copies_on_write,

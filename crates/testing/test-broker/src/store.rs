@@ -10,7 +10,7 @@ use std::time::Duration;
 use model::{Offset, PartitionId, Timestamp};
 use parking_lot::{Condvar, Mutex};
 use seglog::{
-    AppendWaits, Bounds, DiskSpace, FinishedPart, Health, PartitionSettings, ReadError, Reader,
+    AppendWaits, Bounds, CompactionUnit, DiskSpace, Health, PartitionSettings, ReadError, Reader,
     RetentionCutoff, Store, StoreError,
 };
 use sorted::SortedMap;
@@ -196,7 +196,7 @@ impl<S: Store> Store for FaultyStore<S> {
         fn delete_before(id: PartitionId, before: Offset) -> Result<Bounds, StoreError>;
         fn damage_around(id: PartitionId, at: Offset) -> Result<Range<Offset>, ReadError>;
         fn restore(id: PartitionId, batches: Vec<Batch>) -> Result<(), StoreError>;
-        fn finished(id: PartitionId) -> Result<Vec<FinishedPart>, ReadError>;
+        fn finished(id: PartitionId) -> Result<Vec<CompactionUnit>, ReadError>;
         fn replace(
             id: PartitionId,
             offsets: Range<Offset>,

@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 const BYTE_ORDER_MARK: char = '\u{feff}';
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Utf16 {
+pub(crate) enum Utf16ByteOrder {
     Little,
     Big,
 }
@@ -34,14 +34,14 @@ pub fn without_byte_order_mark(text: &str) -> &str {
 pub fn utf_8_text(bytes: &[u8]) -> Result<&[u8], Utf16Error> {
     match bytes {
         [0xef, 0xbb, 0xbf, text @ ..] => Ok(text),
-        text if Utf16::of(text).is_some() => Err(Utf16Error),
+        text if Utf16ByteOrder::of(text).is_some() => Err(Utf16Error),
         text => Ok(text),
     }
 }
 
 /// Decodes UTF-8 or UTF-16 into a single allocation that never grows.
 pub fn decoded(bytes: &[u8]) -> Result<String, TextEncodingError> {
-    let Some(order) = Utf16::of(bytes) else {
+    let Some(order) = Utf16ByteOrder::of(bytes) else {
         let text = std::str::from_utf8(bytes);
         let text = text.map_err(|error| TextEncodingError::Utf8(error.valid_up_to() + 1))?;
         return Ok(without_byte_order_mark(text).into());
@@ -71,7 +71,7 @@ pub fn ascii(bytes: &[u8]) -> Zeroizing<String> {
     text
 }
 
-impl Utf16 {
+impl Utf16ByteOrder {
     /// Detects UTF-16 by its byte order mark, or by the zero bytes in its first two characters, which are Latin in
     /// settings, keys and JSON (RFC 4627, section 3).
     pub(crate) const fn of(bytes: &[u8]) -> Option<Self> {

@@ -11,8 +11,8 @@ use memchr::{memchr_iter, memchr2, memrchr};
 /// The default is for NDJSON, where a CR may also be white space within a value. So a CR ends a line only in three
 /// cases: after a complete object or array, in a blank line, or if all earlier lines ended with a CR.
 #[derive(Debug, Default)]
-pub struct LineEnds {
-    position: Position,
+pub struct LineEndConverter {
+    position: JsonScanState,
     /// The number of open brackets and braces in the current line.
     depth: usize,
     /// Whether the last byte was a CR that became a line feed.
@@ -21,15 +21,15 @@ pub struct LineEnds {
     has_line_feed: bool,
 }
 
-/// A reader that applies [`LineEnds`] to its input.
+/// A reader that applies [`LineEndConverter`] to its input.
 #[derive(Debug)]
 pub struct LineEndReader<R> {
     input: R,
-    line_ends: LineEnds,
+    line_ends: LineEndConverter,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum Position {
+enum JsonScanState {
     #[default]
     LineStart,
     InValue,
@@ -40,7 +40,7 @@ enum Position {
     InText,
 }
 
-impl LineEnds {
+impl LineEndConverter {
     /// Creates a converter for text, not necessarily JSON, whose first line is known to end with a bare CR. Every CR
     /// then ends a line, until a line feed appears in the input.
     pub fn of_returns() -> Self {
@@ -68,11 +68,14 @@ impl LineEnds {
             self.scan(piece.get(from..at).unwrap_or_default());
             from = at + 1;
 
-            let is_between = matches!(self.position, Position::LineStart | Position::AfterValue);
+            let is_between = matches!(
+                self.position,
+                JsonScanState::LineStart | JsonScanState::AfterValue
+            );
             let is_line_end = is_between || (self.has_return && !self.has_line_feed);
             if is_line_end && let Some(byte) = converted.to_mut().get_mut(at) {
                 *byte = b'\n';
-                self.position = Position::LineStart;
+                self.position = JsonScanState::LineStart;
                 self.depth = 0;
                 self.has_return = true;
                 self.is_after_return = from == piece.len();
@@ -88,15 +91,15 @@ impl LineEnds {
     /// Advances over `text`. Only its last line matters, so a stream without CRs costs almost nothing.
     fn scan(&mut self, mut text: &[u8]) {
         if let Some(end) = memrchr(b'\n', text) {
-            self.position = Position::LineStart;
+            self.position = JsonScanState::LineStart;
             self.depth = 0;
             self.has_line_feed = true;
             text = text.get(end + 1..).unwrap_or_default();
         }
         loop {
             let next = match self.position {
-                Position::InText => None,
-                Position::InString => memchr2(b'"', b'\\', text),
+                JsonScanState::InText => None,
+                JsonScanState::InString => memchr2(b'"', b'\\', text),
                 _ => Some(0),
             };
             let Some((byte, rest)) = next.and_then(|at| text.get(at..)?.split_first()) else {
@@ -108,7 +111,7 @@ impl LineEnds {
     }
 
     const fn step(&mut self, byte: u8) {
-        use Position::*;
+        use JsonScanState::*;
         self.position = match (self.position, byte) {
             (InString, b'\\') => AfterBackslash,
             (InString, b'"') => InValue,
@@ -131,7 +134,7 @@ impl LineEnds {
 }
 
 impl<R> LineEndReader<R> {
-    pub const fn new(input: R, line_ends: LineEnds) -> Self {
+    pub const fn new(input: R, line_ends: LineEndConverter) -> Self {
         Self { input, line_ends }
     }
 }
@@ -178,7 +181,8 @@ mod tests {
                 let empty: Box<dyn Read> = Box::new(io::empty());
                 let pieces = text.as_bytes().chunks(size);
                 let input = pieces.fold(empty, |all, piece| Box::new(all.chain(piece)));
-                let read = io::read_to_string(LineEndReader::new(input, LineEnds::default()));
+                let read =
+                    io::read_to_string(LineEndReader::new(input, LineEndConverter::default()));
                 let lines = read.unwrap().replace("\r\n", "|").replace('\n', "|");
                 assert_eq!(lines, expected, "{text:?} in pieces of {size}");
             }

@@ -2,7 +2,7 @@
 
 use std::io::{self, ErrorKind, Read};
 
-use super::encoding::Utf16;
+use super::encoding::Utf16ByteOrder;
 
 const BLOCK_BYTES: usize = 64 * 1024;
 
@@ -18,7 +18,7 @@ pub struct Utf8Reader<R> {
 
 #[derive(Debug)]
 struct Decoder {
-    order: Utf16,
+    order: Utf16ByteOrder,
     block: Vec<u8>,
     /// The incomplete character at the end of the last read: at most three bytes.
     partial: Vec<u8>,
@@ -46,7 +46,7 @@ impl<R: Read> Utf8Reader<R> {
             return Err(io::Error::other("it is UTF-32: save it as UTF-8"));
         }
 
-        let utf_16 = Utf16::of(&head).map(|order| Decoder {
+        let utf_16 = Utf16ByteOrder::of(&head).map(|order| Decoder {
             order,
             block: vec![0; BLOCK_BYTES],
             partial: std::mem::take(&mut head),
@@ -159,9 +159,9 @@ fn read_some(input: &mut impl Read, room: &mut [u8]) -> io::Result<usize> {
 mod tests {
     use super::*;
 
-    struct Slow<'a>(&'a [u8], usize);
+    struct ChunkedReader<'a>(&'a [u8], usize);
 
-    impl Read for Slow<'_> {
+    impl Read for ChunkedReader<'_> {
         fn read(&mut self, room: &mut [u8]) -> io::Result<usize> {
             let most = self.1.min(room.len());
             self.0.read(&mut room[..most])
@@ -170,7 +170,7 @@ mod tests {
 
     fn read(bytes: &[u8], at_once: usize) -> io::Result<Vec<u8>> {
         let mut text = Vec::new();
-        Utf8Reader::new(Slow(bytes, at_once))?.read_to_end(&mut text)?;
+        Utf8Reader::new(ChunkedReader(bytes, at_once))?.read_to_end(&mut text)?;
         Ok(text)
     }
 
@@ -217,8 +217,8 @@ mod tests {
 
     #[test]
     fn a_short_first_line_is_returned_without_waiting_for_more_input() {
-        struct Typed(usize);
-        impl Read for Typed {
+        struct InteractiveReader(usize);
+        impl Read for InteractiveReader {
             fn read(&mut self, room: &mut [u8]) -> io::Result<usize> {
                 self.0 += 1;
                 assert_eq!(self.0, 1, "nothing more is typed");
@@ -227,7 +227,7 @@ mod tests {
             }
         }
         let mut room = [0; 9];
-        let mut reader = Utf8Reader::new(Typed(0)).unwrap();
+        let mut reader = Utf8Reader::new(InteractiveReader(0)).unwrap();
         assert_eq!(reader.read(&mut room).unwrap(), 2);
     }
 }

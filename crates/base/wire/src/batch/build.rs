@@ -6,7 +6,7 @@ use bytes::Bytes;
 use model::limits::{BATCH_BYTES_MAX, BATCH_RECORDS_MAX, RECORD_HEADERS_MAX};
 use model::{Record, Timestamp};
 
-use super::header::{CRC_COVERS_FROM, Fields, PREFIX_BYTES};
+use super::header::{CRC_COVERS_FROM, PREFIX_BYTES, RawHeader};
 use super::{Batch, BatchError, Compression, HEADER_BYTES, Producer, RecordFault};
 use crate::varint;
 
@@ -149,18 +149,18 @@ impl BatchBuilder {
         fields.write(head);
         let crc = crc32c::crc32c(self.bytes.get(CRC_COVERS_FROM..)?);
         let head = self.bytes.first_chunk_mut::<HEADER_BYTES>()?;
-        Fields { crc, ..fields }.write(head);
+        RawHeader { crc, ..fields }.write(head);
         let header = fields.check();
         debug_assert!(header.is_ok(), "built an invalid batch: {header:?}");
         Some(Batch::trusted(Bytes::from(self.bytes), header.ok()?))
     }
 
     /// Returns the header fields without the checksum, or `None` if there are no records.
-    fn fields(&self, compression: Compression) -> Option<Fields> {
+    fn fields(&self, compression: Compression) -> Option<RawHeader> {
         let record_count = i32::try_from(self.record_count)
             .ok()
             .filter(|count| *count > 0)?;
-        let mut fields = Fields {
+        let mut fields = RawHeader {
             base_offset: 0,
             length: i32::try_from(self.bytes.len() - PREFIX_BYTES).ok()?,
             leader_epoch: 0,

@@ -73,7 +73,7 @@ impl BatchHeader {
     /// it checks neither the checksum nor that the records are present.
     pub fn decode(bytes: &[u8]) -> Result<Self, BatchError> {
         size_of_first(bytes)?;
-        Fields::read(head_of(bytes)?).check()
+        RawHeader::read(head_of(bytes)?).check()
     }
 
     /// Returns the offset after the last record.
@@ -151,7 +151,7 @@ pub(super) fn head_of(bytes: &[u8]) -> Result<&[u8; HEADER_BYTES], BatchError> {
 /// | 53..57 | `base_sequence` | i32, −1 none |
 /// | 57..61 | `record_count` | i32 |
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Fields {
+pub(super) struct RawHeader {
     pub(super) base_offset: i64,
     pub(super) length: i32,
     pub(super) leader_epoch: i32,
@@ -166,7 +166,7 @@ pub(super) struct Fields {
     pub(super) record_count: i32,
 }
 
-impl Fields {
+impl RawHeader {
     /// Reads the fields without validating them. Skips the magic byte, which [`size_of_first`] has checked.
     pub(super) fn read(head: &[u8; HEADER_BYTES]) -> Self {
         let mut head = head.as_slice();

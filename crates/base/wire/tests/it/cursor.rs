@@ -6,7 +6,7 @@ use expect_test::expect;
 use model::limits::{CURSOR_IN_HEAD_BYTES_MAX, CURSOR_TEXT_BYTES_MAX, PARTITIONS_PER_TOPIC_MAX};
 use model::{Offset, PartitionIndex, TopicId};
 use proptest::prelude::*;
-use wire::cursor::Snapshot;
+use wire::cursor::SnapshotProgress;
 use wire::{Cursor, CursorError};
 
 const TOPIC: TopicId = TopicId::from_bytes([7; 16]);
@@ -47,9 +47,9 @@ fn a_snapshot_survives_the_text_and_a_move() {
         .chain([(all(), all())])
     {
         for snapshot in [
-            Snapshot::Skipping(end.clone()),
-            Snapshot::Completing(end),
-            Snapshot::Complete,
+            SnapshotProgress::Skipping(end.clone()),
+            SnapshotProgress::Completing(end),
+            SnapshotProgress::Complete,
         ] {
             let mut cursor = start.clone().with_snapshot(Some(snapshot.clone()));
             cursor.set(PartitionIndex(1), Offset::ZERO);

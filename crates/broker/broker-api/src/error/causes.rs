@@ -62,7 +62,7 @@ pub enum InvalidSetting {
     )]
     PartitionsWithGossip,
     #[error("{0}")]
-    Growth(InvalidGrowth),
+    Growth(InvalidPartitionIncrease),
     #[error("only gossip topics can be signed")]
     SignedWithoutGossip,
     #[error("a topic cannot be both signed and compacted: a compacted batch has no signature")]
@@ -99,7 +99,7 @@ pub enum InvalidSetting {
 
 /// A partition count that a topic cannot reach by adding partitions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-pub enum InvalidGrowth {
+pub enum InvalidPartitionIncrease {
     #[error("the topic already has {present} partitions, and their number can only be increased")]
     NoIncrease { present: u32 },
     #[error("a gossip topic has one partition for each node that has joined the cluster: {logs}")]

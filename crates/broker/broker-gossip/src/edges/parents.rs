@@ -19,7 +19,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(600);
 pub(super) type Session = (Incarnation, u64);
 
 #[derive(Debug, Default)]
-pub(super) struct Parents(SortedMap<TopicId, ParentChoice>);
+pub(super) struct ParentHubs(SortedMap<TopicId, ParentChoice>);
 
 /// A topic for which an `Attach` request must be sent to `hub` now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,7 +50,7 @@ struct Parent {
     since: Instant,
 }
 
-impl Parents {
+impl ParentHubs {
     /// Sets a topic's candidate parents, and whether this node downloads its records. If the current parent is no longer a
     /// candidate, removes and returns it.
     pub(super) fn set(
@@ -155,7 +155,7 @@ mod tests {
 
     const TOPIC: TopicId = TopicId::from_bytes([1; 16]);
 
-    fn due(parents: &mut Parents, seconds: u64, connections: u64) -> Vec<(u16, bool)> {
+    fn due(parents: &mut ParentHubs, seconds: u64, connections: u64) -> Vec<(u16, bool)> {
         let now = Instant::ZERO.after(Duration::from_secs(seconds));
         let sessions = [1, 2].map(|id| (NodeId(id), (Incarnation(1), connections)));
         let due = parents.take_due(now, &sessions.into());
@@ -164,7 +164,7 @@ mod tests {
 
     #[test]
     fn a_topic_attaches_only_when_it_has_something_to_send_or_to_receive() {
-        let mut parents = Parents::default();
+        let mut parents = ParentHubs::default();
         let hubs = vec![NodeId(1), NodeId(2)];
         parents.set(TOPIC, hubs.clone(), false);
         assert_eq!(due(&mut parents, 0, 1), []);
@@ -180,7 +180,7 @@ mod tests {
 
     #[test]
     fn a_parent_is_kept_across_connections_and_replaced_when_it_fails() {
-        let mut parents = Parents::default();
+        let mut parents = ParentHubs::default();
         parents.set(TOPIC, vec![NodeId(2)], true);
         assert_eq!(due(&mut parents, 0, 1), [(2, true)]);
         assert_eq!(parents.set(TOPIC, vec![NodeId(1), NodeId(2)], true), None);

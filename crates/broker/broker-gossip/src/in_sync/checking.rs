@@ -10,7 +10,7 @@ use overlay::spread::{Input, OriginEnds};
 use sorted::SortedSet;
 use tokio::time::{Instant, sleep};
 
-use super::comparing::Comparison;
+use super::comparing::LogEndComparison;
 use super::{SyncObstacle, SyncVerdict};
 use crate::Gossip;
 
@@ -27,8 +27,8 @@ const IDLE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// A finished check of all replicas.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct FullCheck {
-    /// The value of `SyncState::requests` when the check began. The check answers all requests up to that number.
+pub(super) struct FullSyncCheck {
+    /// The value of `InSyncState::requests` when the check began. The check answers all requests up to that number.
     requests: u64,
     /// The revision of [`Gossip::members_changed`] when the check began.
     members: u64,
@@ -49,7 +49,7 @@ impl Gossip {
         // Also accept the result of a check that was already running, because a check may take longer than the caller
         // waits. That is safe if no topic's members have changed since that check began, because every publish with
         // `acks=all` has then waited for this node's disk.
-        let is_valid = |check: &FullCheck| {
+        let is_valid = |check: &FullSyncCheck| {
             let was_running = Some(check.requests) != previous;
             check.requests >= request || was_running && check.members == members
         };
@@ -123,7 +123,7 @@ impl Gossip {
                 0 => None,
                 count => Some(SyncObstacle::Behind(count)),
             });
-            *self.sync.last_full_check.lock() = Some(FullCheck {
+            *self.sync.last_full_check.lock() = Some(FullSyncCheck {
                 requests,
                 members,
                 outcome: obstacle.map_or(Ok(()), Err),
@@ -182,7 +182,7 @@ impl Gossip {
     /// logs of each topic must reach.
     async fn catch_up_with(
         &self,
-        comparison: &Comparison,
+        comparison: &LogEndComparison,
         topics: &[GossipTopic],
     ) -> Vec<OriginEnds> {
         let mut targets = Vec::from_iter(topics.iter().map(|it| self.pull_ahead(it, comparison)));
@@ -202,7 +202,7 @@ impl Gossip {
 
     /// If this hub stores the topic, starts to pull the logs in which other hubs are ahead. Returns the end offsets to
     /// reach.
-    fn pull_ahead(&self, topic: &GossipTopic, comparison: &Comparison) -> OriginEnds {
+    fn pull_ahead(&self, topic: &GossipTopic, comparison: &LogEndComparison) -> OriginEnds {
         if !self.is_stored_here(topic) {
             return OriginEnds::new();
         }
@@ -231,7 +231,11 @@ impl Gossip {
     }
 
     /// Returns the reason why the comparison may have missed records of a topic, if there is one.
-    fn doubt_about(&self, topic: &GossipTopic, comparison: &Comparison) -> Option<SyncObstacle> {
+    fn doubt_about(
+        &self,
+        topic: &GossipTopic,
+        comparison: &LogEndComparison,
+    ) -> Option<SyncObstacle> {
         if let Some(hub) = comparison.silent.first() {
             return Some(SyncObstacle::Silent(*hub));
         }

@@ -8,7 +8,7 @@ use futures_util::{StreamExt as _, stream};
 use model::{NodeId, Offset, PartitionId, TopicId};
 use overlay::spread::{OriginEnds, ahead_of};
 use sorted::{SortedMap, SortedSet};
-use tasks::{Concurrently as _, join_all};
+use tasks::{ConcurrentStreamExt as _, join_all};
 
 use crate::Gossip;
 use crate::rpc::{self, RESPONSE_TIMEOUT, Request, Response};
@@ -30,7 +30,7 @@ pub struct LogAhead {
 
 /// The answers of the other hubs.
 #[derive(Debug, Default)]
-pub(super) struct Comparison {
+pub(super) struct LogEndComparison {
     /// For each log in which another hub is ahead: the highest end offset on any hub's disk, and the hub that has it.
     pub(super) furthest: SortedMap<TopicId, SortedMap<PartitionId, (Offset, NodeId)>>,
     pub(super) answered: SortedSet<NodeId>,
@@ -42,8 +42,8 @@ pub(super) struct Comparison {
 impl Gossip {
     /// Asks every other hub in which logs of these topics it is ahead, and records the end offsets that it reports.
     /// Skips hubs that are waiting for a replacement disk.
-    pub(super) async fn compare_with_hubs(&self, topics: &[GossipTopic]) -> Comparison {
-        let mut comparison = Comparison::default();
+    pub(super) async fn compare_with_hubs(&self, topics: &[GossipTopic]) -> LogEndComparison {
+        let mut comparison = LogEndComparison::default();
         if topics.is_empty() {
             return comparison;
         }
@@ -68,7 +68,7 @@ impl Gossip {
         comparison
     }
 
-    fn note_ahead(&self, comparison: &mut Comparison, hub: NodeId, ahead: LogAhead) {
+    fn note_ahead(&self, comparison: &mut LogEndComparison, hub: NodeId, ahead: LogAhead) {
         let LogAhead { log, stored, known } = ahead;
         let Some(topic) = self.topics.gossip_by_id(log.topic) else {
             return;

@@ -11,7 +11,7 @@ use model::{Offset, PartitionIndex};
 use overlay::spread::OriginEnds;
 use tokio::time::{Instant, timeout_at};
 
-use super::comparing::Comparison;
+use super::comparing::LogEndComparison;
 use crate::Gossip;
 
 /// An origin log of this node whose local end offset is below the end offset that it is known to have reached.
@@ -30,7 +30,7 @@ impl Gossip {
     /// in sync.
     pub(super) async fn restore_own_logs(
         &self,
-        comparison: &Comparison,
+        comparison: &LogEndComparison,
         topics: &[GossipTopic],
         targets: &mut [OriginEnds],
         until: Instant,
@@ -53,7 +53,7 @@ impl Gossip {
         &self,
         topic: &'a GossipTopic,
         own: PartitionIndex,
-        comparison: &Comparison,
+        comparison: &LogEndComparison,
     ) -> Option<IncompleteOriginLog<'a>> {
         if topic.is_closed() || topic.gossip.own().is_some() {
             return None;
@@ -81,7 +81,7 @@ impl Gossip {
         &self,
         logs: &[IncompleteOriginLog<'_>],
         own: PartitionIndex,
-        comparison: &Comparison,
+        comparison: &LogEndComparison,
     ) {
         // Persist the known end offsets, because the hubs that know them may fail before the records have arrived.
         let unsaved = logs.iter().filter_map(|IncompleteOriginLog { topic, .. }| {

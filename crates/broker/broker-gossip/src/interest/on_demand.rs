@@ -9,7 +9,7 @@ use futures_util::{StreamExt, stream};
 use model::{NodeId, Offset, PartitionIndex};
 use overlay::spread::Input;
 use sorted::SortedMap;
-use tasks::{Concurrently as _, join_all};
+use tasks::{ConcurrentStreamExt as _, join_all};
 use tokio::time::{Instant as Deadline, timeout, timeout_at};
 
 use crate::{Gossip, rpc};

@@ -3,7 +3,7 @@
 //! A *hold* is a commit at the start of a partition. It is hidden from classic members, so they still choose their own
 //! start position.
 
-use broker_api::ClassicError;
+use broker_api::ClassicGroupError;
 use groups::consumer_protocol::TopicPartitions;
 use groups::{Commit, GroupName, MemberFence, Request};
 use model::TopicName;
@@ -24,7 +24,7 @@ impl Groups {
         group: GroupName,
         fence: MemberFence,
         assigned: TopicPartitions,
-    ) -> Result<(), ClassicError> {
+    ) -> Result<(), ClassicGroupError> {
         let names = assigned.into_keys();
         let mut chains = Vec::from_iter(names.filter_map(|name| self.chain_named(&name)));
         chains.retain(|chain| {

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use broker_api::error::{FetchError, GroupError, Outage};
-use broker_api::{ClassicError, CommittedOffset, OffsetError, PartitionMap, PartitionSet};
+use broker_api::{ClassicGroupError, CommittedOffset, OffsetError, PartitionMap, PartitionSet};
 use broker_topics::chain::Chain;
 use groups::{Commit, Error, GroupName, GroupReply, MemberFence, MemberSubscription, Request};
 use model::{Offset, PartitionId, PartitionIndex, TopicName};
@@ -39,7 +39,7 @@ impl Groups {
         group: &GroupName,
         fence: Option<MemberFence>,
         offsets: PartitionMap<Option<CommittedOffset>>,
-    ) -> Result<Failures, ClassicError> {
+    ) -> Result<Failures, ClassicGroupError> {
         new_name::<GroupName>(group.as_str())?;
         self.refresh_unless_known(&offsets).await?;
         let mut plan = self.plan_commit(offsets);
@@ -86,7 +86,7 @@ impl Groups {
         coordinator: &Coordinator,
         group: &GroupName,
         partitions: Option<PartitionSet>,
-    ) -> Result<PartitionMap<CommittedOffset>, ClassicError> {
+    ) -> Result<PartitionMap<CommittedOffset>, ClassicGroupError> {
         let is_all = partitions.is_none();
         let wanted = match partitions {
             Some(partitions) => partitions.0,
@@ -146,7 +146,7 @@ impl Groups {
         coordinator: &Coordinator,
         group: &GroupName,
         partitions: PartitionSet,
-    ) -> Result<Failures, ClassicError> {
+    ) -> Result<Failures, ClassicGroupError> {
         self.refresh_unless_known(&partitions).await?;
         let ledger = coordinator.deliveries.of(group);
         let _exclusive = ledger.commits.write().await;
@@ -227,7 +227,7 @@ impl Groups {
         coordinator: &Coordinator,
         group: &GroupName,
         changes: Changes,
-    ) -> Result<(), ClassicError> {
+    ) -> Result<(), ClassicGroupError> {
         if changes.is_empty() {
             return Ok(());
         }
@@ -264,14 +264,14 @@ impl Groups {
     pub(super) async fn refresh_unless_known<T>(
         &self,
         all: &PartitionMap<T>,
-    ) -> Result<(), ClassicError> {
+    ) -> Result<(), ClassicGroupError> {
         let is_known = |(name, partitions): (&TopicName, &SortedMap<PartitionIndex, T>)| {
             let count = self.chain_named(name).map_or(0, |chain| chain.partitions());
             partitions.keys().next_back().is_none_or(|it| it.0 < count)
         };
         if !all.0.iter().all(is_known) {
             let refreshed = self.topics.refresh().await;
-            refreshed.map_err(|error| ClassicError::Failed(FetchError::from(error).into()))?;
+            refreshed.map_err(|error| ClassicGroupError::Failed(FetchError::from(error).into()))?;
         }
         Ok(())
     }
@@ -301,7 +301,7 @@ impl CommitPlan {
         &mut self,
         coordinator: &Coordinator,
         group: &GroupName,
-    ) -> Result<Changes, ClassicError> {
+    ) -> Result<Changes, ClassicGroupError> {
         let mut changes = Changes::new();
         for (chain, committed) in &self.chains {
             changes.extend(coordinator.implied_commits(group, chain, committed, &[])?);
@@ -323,7 +323,7 @@ impl Coordinator {
         chain: &Chain,
         committed: &SortedMap<PartitionIndex, PartitionId>,
         staged: &[(PartitionId, Commit)],
-    ) -> Result<Changes, ClassicError> {
+    ) -> Result<Changes, ClassicGroupError> {
         let mut offsets = offsets_of(&self.commits_with_metadata(group, chain.logs_to_fetch(&[]))?);
         offsets.extend(staged.iter().map(|(id, it)| (*id, it.offset)));
         let implied = chain
@@ -339,7 +339,7 @@ impl Coordinator {
         &self,
         group: &GroupName,
         partitions: Vec<PartitionId>,
-    ) -> Result<Commits, ClassicError> {
+    ) -> Result<Commits, ClassicGroupError> {
         let mut gossiped = SortedMap::new();
         self.progress.merge(group, Some(&partitions), &mut gossiped);
         let mut commits = SortedMap::from_iter(self.stored_commits(group, Some(partitions))?);
@@ -355,7 +355,7 @@ impl Coordinator {
 /// Returns the partitions whose commits the state machine has refused.
 pub(super) fn refused_commits(
     answer: Option<MachineResponse>,
-) -> Result<HashMap<PartitionId, Error>, ClassicError> {
+) -> Result<HashMap<PartitionId, Error>, ClassicGroupError> {
     let GroupReply::Committed(results) = answer.ok_or_else(stopping)?? else {
         return Err(unexpected_answer());
     };

@@ -1,6 +1,6 @@
 //! Stages the offsets of classic members in transactions, on the group's coordinator.
 
-use broker_api::{ClassicError, CommittedOffset, OffsetError, PartitionMap, PartitionSet};
+use broker_api::{ClassicGroupError, CommittedOffset, OffsetError, PartitionMap, PartitionSet};
 use groups::{Commit, CommitRequest, GroupName, MemberFence, Request, Transaction};
 use model::PartitionId;
 use sorted::{SortedMap, SortedSet};
@@ -18,7 +18,7 @@ impl Groups {
         fence: Option<MemberFence>,
         transaction: Transaction,
         offsets: PartitionMap<Option<CommittedOffset>>,
-    ) -> Result<PartitionMap<OffsetError>, ClassicError> {
+    ) -> Result<PartitionMap<OffsetError>, ClassicGroupError> {
         new_name::<GroupName>(group.as_str())?;
         self.refresh_unless_known(&offsets).await?;
         let mut plan = self.plan_commit(offsets);
@@ -52,7 +52,7 @@ impl Groups {
         coordinator: &Coordinator,
         group: &GroupName,
         staged: &[(PartitionId, Commit)],
-    ) -> Result<Changes, ClassicError> {
+    ) -> Result<Changes, ClassicGroupError> {
         let topics = staged
             .iter()
             .filter_map(|(id, _)| self.topics.by_id(id.topic));

@@ -8,7 +8,7 @@ use broker_api::error::{FetchError, GroupError};
 use broker_api::{PollResponse, ReadAllowance, ReadOrder, TopicRecords};
 use broker_partitions::node::budget::ResponseMemory;
 use broker_read::multi_topic::{ReadRound, TopicBackoff, TopicPositions, UnavailablePartitions};
-use broker_read::{ActiveRead, Decoder, ReadPurpose, Scan};
+use broker_read::{ActiveRead, ReadPurpose, RecordDecoder, Scan};
 use model::limits::FETCH_BYTES_MAX;
 use model::{Delivered, Offset, PartitionId};
 use tokio::time::{Instant, timeout};
@@ -169,7 +169,7 @@ impl Groups {
         until: Instant,
         memory: &mut ResponseMemory,
     ) -> Result<PollResponse, FetchError> {
-        let output = Decoder::new(max_records, ReadOrder::Partition);
+        let output = RecordDecoder::new(max_records, ReadOrder::Partition);
         let scan = Scan::new(
             Arc::clone(&lane.topic),
             lane.positions.clone(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use broker_gossip::rpc::exchange_heads;
 use broker_partitions::topic::GossipTopic;
-use broker_read::{Decoder, Scan};
+use broker_read::{RecordDecoder, Scan};
 use broker_topics::internal::PROGRESS_ID;
 use groups::GroupName;
 use model::NodeId;
@@ -25,7 +25,7 @@ impl Groups {
         &self,
         coordinator: &Coordinator,
         group: &GroupName,
-        scan: &mut Scan<Decoder>,
+        scan: &mut Scan<RecordDecoder>,
     ) {
         let found = &mut scan.output.found;
         if scan.topic.needs_leaders()

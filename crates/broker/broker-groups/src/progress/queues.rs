@@ -10,7 +10,7 @@ use queue::Settings;
 
 use super::Progress;
 use super::budget::name_bytes;
-use crate::queues::SharedQueue;
+use crate::queues::EncodedQueueDefinition;
 
 impl Progress {
     /// Returns the topic and the settings of a queue on a gossip topic.
@@ -54,7 +54,7 @@ impl Progress {
     ) -> Option<()> {
         let key = str::from_utf8(record.key.as_deref()?).ok()?;
         let name = key.strip_suffix('\0')?.parse().ok()?;
-        let shared = SharedQueue::parse(record.value.as_deref()?)?;
+        let shared = EncodedQueueDefinition::parse(record.value.as_deref()?)?;
         if let Some(edge) = confined {
             let is_own = |(topic, settings): (TopicName, Settings)| {
                 let mut topics = settings.failed_topic.iter().chain([&topic]);

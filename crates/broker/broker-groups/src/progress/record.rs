@@ -12,7 +12,7 @@ use model::{Offset, PartitionId, PartitionIndex, TopicId};
 use sorted::SortedMap;
 
 use super::GroupOffset;
-use crate::queues::SharedQueue;
+use crate::queues::EncodedQueueDefinition;
 
 const VERSION: u8 = 1;
 const ENTRY_BYTES: usize = 32;
@@ -57,11 +57,11 @@ pub fn reread_progress(bytes: &[u8]) -> Option<Bytes> {
     if let Some(ranges) = super::ranges::decode(bytes) {
         return Some(super::ranges::encode(&ranges));
     }
-    let Some(shared) = SharedQueue::parse(bytes) else {
+    let Some(shared) = EncodedQueueDefinition::parse(bytes) else {
         return decode(bytes).map(|logs| encode(&logs));
     };
     let (topic, settings) = shared.definition()?;
-    let first = SharedQueue::default().revised(Some((&topic, &settings)));
+    let first = EncodedQueueDefinition::default().revised(Some((&topic, &settings)));
     Some(first.bytes().to_vec().into())
 }
 

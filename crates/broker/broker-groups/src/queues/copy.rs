@@ -1,7 +1,8 @@
 //! The form of a message in a failed topic: the original record, with headers that describe the failure.
 
 use broker_api::{
-    CopySource, Delivered, FAILURE_PREFIX, ID_HEADER, MessageState, QueueMessage, failure_fact,
+    DeadLetterSource, Delivered, FAILURE_PREFIX, ID_HEADER, MessageState, QueueMessage,
+    failure_fact,
 };
 use bytes::Bytes;
 use model::{Header, Offset, PartitionIndex, Record, Timestamp, TopicName};
@@ -49,7 +50,7 @@ pub(super) fn copy(
 /// Returns true if the copy belongs to this queue, which must be checked because several queues may share a failed
 /// topic. A client can publish a record that passes this check only if it may also write to the queue's topic.
 pub(super) fn is_of(queue: &str, topic: &TopicName, copy: &Record) -> bool {
-    CopySource::of(copy).is_some_and(|it| it.queue == queue && it.topic == *topic)
+    DeadLetterSource::of(copy).is_some_and(|it| it.queue == queue && it.topic == *topic)
 }
 
 pub(super) fn original_position(copy: &Delivered) -> (PartitionIndex, Offset) {

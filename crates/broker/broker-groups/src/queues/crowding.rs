@@ -12,14 +12,14 @@ use super::host::{HostState, OPEN_MESSAGES_MIN};
 const RESERVE_DIVISOR: usize = 4;
 
 #[derive(Debug)]
-pub(super) struct PartitionAdmission {
+pub(super) struct CrowdedPartitions {
     pub(super) crowded: Vec<PartitionIndex>,
     pub(super) partitions: u32,
     /// The number of messages that may be opened in the partitions that are not crowded.
     pub(super) room: usize,
 }
 
-impl PartitionAdmission {
+impl CrowdedPartitions {
     pub(super) fn others(&self) -> Vec<PartitionIndex> {
         let all = (0..self.partitions).map(PartitionIndex);
         all.filter(|it| self.crowded.binary_search(it).is_err())
@@ -35,7 +35,7 @@ impl QueueHost {
 
     /// Returns the crowded partitions and the room for the others. Returns `None` if no partition is crowded, or if all
     /// are.
-    pub(super) fn crowding(&self, state: &HostState) -> Option<PartitionAdmission> {
+    pub(super) fn crowding(&self, state: &HostState) -> Option<CrowdedPartitions> {
         if self.unreserved_room(state) > 0 {
             return None;
         }
@@ -64,7 +64,7 @@ impl QueueHost {
 
         (1..partitions as usize)
             .contains(&counts.len())
-            .then(|| PartitionAdmission {
+            .then(|| CrowdedPartitions {
                 crowded: counts
                     .iter()
                     .map(|(partition, _)| partition.index)

@@ -25,9 +25,9 @@ const FALLBACK_BIT: u64 = 1;
 /// The encoding is the byte 2 followed by a big-endian `u64` revision. Unless the queue was deleted, the length of the
 /// topic's name (one byte), that name and the [`Settings`] follow.
 #[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct SharedQueue(Vec<u8>);
+pub(crate) struct EncodedQueueDefinition(Vec<u8>);
 
-impl SharedQueue {
+impl EncodedQueueDefinition {
     pub(crate) fn parse(bytes: &[u8]) -> Option<Self> {
         (bytes.len() >= 9 && bytes.starts_with(&[VERSION])).then(|| Self(bytes.to_vec()))
     }
@@ -177,12 +177,12 @@ mod tests {
     fn the_format_of_definitions_is_stable() {
         let topic = "jobs".parse().unwrap();
         let settings = Settings::default();
-        let defined = SharedQueue::default().revised(Some((&topic, &settings)));
+        let defined = EncodedQueueDefinition::default().revised(Some((&topic, &settings)));
         let deleted = defined.revised(None);
         let expected = [b"\x02\0\0\0\0\0\0\0\x01\x04jobs", &*settings.encode()].concat();
         assert_eq!(defined.bytes(), expected);
         assert_eq!(deleted.bytes(), b"\x02\0\0\0\0\0\0\0\x02");
-        let definition = |bytes| SharedQueue::parse(bytes).unwrap().definition();
+        let definition = |bytes| EncodedQueueDefinition::parse(bytes).unwrap().definition();
         assert_eq!(definition(&expected), Some((topic, settings)));
         assert_eq!(definition(deleted.bytes()), None);
         assert!(deleted > defined);

@@ -29,7 +29,7 @@ const SHARED_ID: u32 = 1;
 
 /// A subscription, which its owner must keep polling and then [close](Self::close).
 #[derive(Debug)]
-pub struct MqttFollower {
+pub struct MqttFilterStream {
     service: Arc<Mqtt>,
     caller: MqttCaller,
     connection: MqttConnection,
@@ -66,7 +66,7 @@ impl Mqtt {
         filters: Vec<Filter>,
         wants_retained: bool,
         cursor: Option<String>,
-    ) -> BoxFuture<'_, Result<MqttFollower, MqttError>> {
+    ) -> BoxFuture<'_, Result<MqttFilterStream, MqttError>> {
         Box::pin(async move {
             // Check the rights before connecting, so that a client without them causes no write at a coordinator.
             let rights = self.rights_of(&caller, None).map_err(error_of)?;
@@ -98,7 +98,7 @@ impl Mqtt {
             };
             let connection = self.connect(caller.clone(), connect).await;
 
-            let mut follower = MqttFollower {
+            let mut follower = MqttFilterStream {
                 service: Arc::clone(self),
                 caller,
                 connection: connection.map_err(error_of)?,
@@ -120,7 +120,7 @@ impl Mqtt {
     }
 }
 
-impl MqttFollower {
+impl MqttFilterStream {
     /// Polls for the next event. An error ends the subscription.
     pub fn poll_event(&mut self, cx: &mut Context<'_>) -> Poll<Result<MqttEvent, MqttError>> {
         self.drive(cx)?;

@@ -53,7 +53,7 @@ type Lease = (Arc<str>, String);
 type Take = BoxFuture<'static, (Vec<LeasedRecord>, MemoryMeter)>;
 
 #[derive(Default)]
-pub(super) struct Memberships {
+pub(super) struct QueueMemberships {
     members: Vec<Member>,
     /// The leased messages that wait for room in the session's flow control window.
     ready: VecDeque<(Delivery, LeaseId)>,
@@ -83,7 +83,7 @@ pub(super) fn too_many() -> Refusal {
     )
 }
 
-impl Memberships {
+impl QueueMemberships {
     pub(super) const fn count(&self) -> usize {
         self.members.len()
     }
@@ -146,7 +146,7 @@ impl Memberships {
     }
 }
 
-impl fmt::Debug for Memberships {
+impl fmt::Debug for QueueMemberships {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_list()
             .entries(self.members.iter().map(|it| &it.queue))

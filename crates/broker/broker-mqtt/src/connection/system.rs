@@ -8,11 +8,11 @@ use mqtt::session::{Input, Output};
 use mqtt::{Delivery, DeliveryOptions, Filter, SharedMessage};
 
 use super::MqttConnection;
-use crate::system::{INTERVAL, PREFIX, Sample};
+use crate::system::{INTERVAL, PREFIX, SysTopicSample};
 
-/// A connection's progress in delivering the `$SYS` values. Each mask has one bit for each value of a [`Sample`].
+/// A connection's progress in delivering the `$SYS` values. Each mask has one bit for each value of a [`SysTopicSample`].
 #[derive(Debug, Default)]
-pub(super) struct SystemReader {
+pub(super) struct SysTopicReader {
     /// The time of the next check for changes, while a subscription may match a value.
     pub(super) due: Option<Instant>,
     /// The time of the sample that was checked last.
@@ -111,7 +111,7 @@ fn may_match(filter: &Filter) -> bool {
 
 /// Returns the mask of the values for which `is_selected`, given the time of the last change and the name, returns
 /// true.
-fn mask(sample: &Sample, is_selected: &dyn Fn(Instant, &str) -> bool) -> u32 {
+fn mask(sample: &SysTopicSample, is_selected: &dyn Fn(Instant, &str) -> bool) -> u32 {
     let values = sample.values.iter().enumerate();
     let selected = values.filter(|(_, (at, entry))| is_selected(*at, &entry.message.name));
     selected.map(|(index, _)| 1 << index).sum()

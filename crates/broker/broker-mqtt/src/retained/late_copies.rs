@@ -12,7 +12,7 @@ use std::time::Duration;
 use broker_api::Isolation;
 use broker_partitions::topic::Topic;
 use model::{Offset, Record, TopicName};
-use mqtt::{Refusal, RetainedCopy};
+use mqtt::{Refusal, RetainedVersion};
 use tokio::time::{Instant, sleep};
 use wire::Cursor;
 
@@ -59,7 +59,7 @@ impl Mqtt {
 
         let mut copies = without_unresolved(&*self.end_of(&companion.name).await?);
         let mut visit = |record: Record| {
-            if let Some(copy) = RetainedCopy::of(&record) {
+            if let Some(copy) = RetainedVersion::of(&record) {
                 let after_copy = (copy.partition, copy.offset.saturating_add(1));
                 copies.advance_to(&Cursor::new(companion.id, [after_copy]));
             }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use broker_api::{Isolation, ReadRequest};
 use model::TopicName;
-use mqtt::{Refusal, RetainedCopy, SharedMessage};
+use mqtt::{Refusal, RetainedVersion, SharedMessage};
 use sorted::{SortedMap, SortedSet};
 use tokio::time::sleep;
 use wire::Cursor;
@@ -62,7 +62,7 @@ impl Mqtt {
 
             for record in polled.records.iter().map(|it| &it.record) {
                 let value = record.key.as_ref().and_then(|it| by_name.get(&it).copied());
-                let Some((value, copy)) = value.zip(RetainedCopy::of(record)) else {
+                let Some((value, copy)) = value.zip(RetainedVersion::of(record)) else {
                     continue;
                 };
                 if (copy.partition, copy.offset) != (value.partition, value.offset) {

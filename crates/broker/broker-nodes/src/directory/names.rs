@@ -19,7 +19,7 @@ pub struct NodeNames {
 
 /// The interpretation of a digit string that is neither a node's plain decimal id nor a node's name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum NodeSyntax {
+pub enum NodeIdSyntax {
     /// The digits are never read as a binary id, so that a request cannot remove the wrong node.
     Strict,
     /// Tries decimal with leading zeros, then binary.
@@ -63,7 +63,7 @@ impl NodeNames {
     /// Returns the node with this id or name. An id takes precedence over a name, and an exact name over one that
     /// differs in case. A number that matches no node is still returned as an id, and the caller handles the unknown
     /// node.
-    pub fn resolve(&self, text: &str, syntax: NodeSyntax) -> Result<NodeId, NodeError> {
+    pub fn resolve(&self, text: &str, syntax: NodeIdSyntax) -> Result<NodeId, NodeError> {
         let is_digits = text.bytes().all(|byte| byte.is_ascii_digit());
         let padded = text.parse().ok().filter(|_| is_digits).map(NodeId);
         let decimal = padded.filter(|id| id.to_string() == text);
@@ -76,8 +76,8 @@ impl NodeNames {
             return Ok(id);
         }
         let number = match syntax {
-            NodeSyntax::Strict => decimal,
-            NodeSyntax::Lenient => {
+            NodeIdSyntax::Strict => decimal,
+            NodeIdSyntax::Lenient => {
                 let mut readings = padded.into_iter().chain(argument);
                 readings
                     .find(|id| self.is_taken(*id))
@@ -90,7 +90,7 @@ impl NodeNames {
 
     /// Resolves like [`Self::resolve`], but refuses an id that the cluster never had. The id of a removed node is
     /// accepted, so that removing a node does not break the readers that prefer it.
-    pub fn resolve_known(&self, text: &str, syntax: NodeSyntax) -> Result<NodeId, NodeError> {
+    pub fn resolve_known(&self, text: &str, syntax: NodeIdSyntax) -> Result<NodeId, NodeError> {
         let id = Some(self.resolve(text, syntax)?).filter(|id| self.is_taken(*id));
         id.ok_or_else(|| self.unknown(text).into())
     }

@@ -29,7 +29,7 @@ const ENTRIES_PER_MESSAGE: usize = 4096;
 
 /// The state of the exchange with one other node. A restart of that node resets it.
 #[derive(Debug, Default)]
-pub(super) struct Peer {
+pub(super) struct PeerExchange {
     incarnation: Incarnation,
     /// True if the last exchange with the peer succeeded.
     is_responsive: bool,
@@ -113,9 +113,9 @@ impl NodeDirectory {
         for node in live {
             let peer = peers.entry(node.id).or_default();
             if peer.incarnation != node.incarnation {
-                *peer = Peer {
+                *peer = PeerExchange {
                     incarnation: node.incarnation,
-                    ..Peer::default()
+                    ..PeerExchange::default()
                 };
             }
 
@@ -175,7 +175,7 @@ impl NodeDirectory {
     }
 }
 
-impl Peer {
+impl PeerExchange {
     /// Returns the profiles that the node lacks, as many as fit in one message.
     fn unacknowledged<'a>(
         &self,

@@ -14,7 +14,7 @@ use sorted::{Order as _, SortedMap};
 use tasks::join_all;
 use tokio::time::sleep;
 
-use self::jumps::JumpFilter;
+use self::jumps::ClockJumpFilter;
 pub(crate) use self::votes::TimeBounds;
 use self::votes::{ClockVotes, millis};
 use super::{Watchdog, rpc};
@@ -40,7 +40,7 @@ pub struct ClockSkewMonitor {
 #[derive(Debug, Default)]
 struct ClockState {
     votes: ClockVotes,
-    jumps: JumpFilter,
+    jumps: ClockJumpFilter,
     asked: Vec<NodeId>,
     /// The time of the last response from each node.
     answered: SortedMap<NodeId, Instant>,

@@ -34,7 +34,7 @@ const EXIT_CHECK_DELAY: Duration = Duration::from_millis(2);
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-enum Failure {
+enum PeerFailure {
     Exited,
     Silent,
 }
@@ -51,7 +51,7 @@ impl Watchdog {
         match self.failure(node, PING_TIMEOUT).await {
             None => {}
             // Wait out the grace period in a separate task, because the caller must keep watching the other nodes.
-            Some(Failure::Silent) if has_grace => {
+            Some(PeerFailure::Silent) if has_grace => {
                 let is_new = self.stalled.lock().insert(node);
                 if is_new {
                     tasks::spawn(Arc::clone(self).report_after_grace(node, incarnation));
@@ -147,11 +147,11 @@ impl Watchdog {
         controller.filter(|controller| *controller != gone)
     }
 
-    async fn failure(&self, node: NodeId, max_wait: Duration) -> Option<Failure> {
+    async fn failure(&self, node: NodeId, max_wait: Duration) -> Option<PeerFailure> {
         tokio::select! {
             biased;
-            () = self.until_exited(node) => Some(Failure::Exited),
-            is_silent = self.is_silent(node, max_wait) => is_silent.then_some(Failure::Silent),
+            () = self.until_exited(node) => Some(PeerFailure::Exited),
+            is_silent = self.is_silent(node, max_wait) => is_silent.then_some(PeerFailure::Silent),
         }
     }
 

@@ -11,7 +11,7 @@ use super::{MetadataDb, rows, save_offsets};
 
 /// A message id, with everything that is needed to build the receipt for a duplicate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct RememberedId {
+pub struct MessageIdEntry {
     /// The fingerprint of the id and its message.
     pub message: [u8; 16],
     pub offset: Offset,
@@ -46,7 +46,7 @@ impl MetadataDb {
         &self,
         log: PartitionId,
         offsets: Range<Offset>,
-        ids: &[RememberedId],
+        ids: &[MessageIdEntry],
     ) -> rusqlite::Result<()> {
         let topic = log.topic.as_bytes();
         let [start, end] = [offsets.start, offsets.end].map(Offset::to_wire);
@@ -76,7 +76,7 @@ impl MetadataDb {
         &self,
         log: PartitionId,
         end: Offset,
-        mut visit: impl FnMut(RememberedId),
+        mut visit: impl FnMut(MessageIdEntry),
     ) -> rusqlite::Result<()> {
         let database = self.database.lock();
         let mut query = database.connection().prepare(
@@ -85,7 +85,7 @@ impl MetadataDb {
         )?;
         let mut rows = query.query(params![log.topic.as_bytes(), log.index.0, end.to_wire()])?;
         while let Some(row) = rows.next()? {
-            visit(RememberedId {
+            visit(MessageIdEntry {
                 offset: Offset::from_wire(row.get(0)?).unwrap_or_default(),
                 message: row.get(1)?,
                 timestamp: Timestamp::from_millis(row.get(2)?).unwrap_or_default(),

@@ -28,7 +28,7 @@ pub struct DiskHeadroom {
 
 /// A guard that counts a batch as in flight until the guard is dropped.
 #[derive(Debug)]
-pub(crate) struct Admission(Arc<DiskHeadroom>, u64);
+pub(crate) struct HeadroomReservation(Arc<DiskHeadroom>, u64);
 
 impl DiskHeadroom {
     /// Returns true while users' records are refused.
@@ -49,7 +49,7 @@ impl DiskHeadroom {
 
     /// Admits a batch unless it would use the headroom. After one refusal, refuses smaller batches too, until the next
     /// measurement.
-    pub(crate) fn admit(self: &Arc<Self>, bytes: u64) -> Result<Admission, AppendError> {
+    pub(crate) fn admit(self: &Arc<Self>, bytes: u64) -> Result<HeadroomReservation, AppendError> {
         if self.bytes_short_of_margin() > 0 {
             self.nearly_reached.notify_one();
         }
@@ -58,7 +58,7 @@ impl DiskHeadroom {
             return Err(AppendError::Full);
         }
         self.admitted.fetch_add(bytes, SeqCst);
-        Ok(Admission(Arc::clone(self), bytes))
+        Ok(HeadroomReservation(Arc::clone(self), bytes))
     }
 
     /// Measures the disk. May block.
@@ -94,7 +94,7 @@ impl Default for DiskHeadroom {
     }
 }
 
-impl Drop for Admission {
+impl Drop for HeadroomReservation {
     fn drop(&mut self) {
         self.0.settled.fetch_add(self.1, SeqCst);
     }

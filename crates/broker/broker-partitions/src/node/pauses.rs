@@ -13,10 +13,10 @@ const TOLERANCE: Duration = Duration::from_millis(400);
 /// Measures the pauses of this process. Each result includes a pause that has just ended, because other tasks may run before
 /// the next tick records it.
 #[derive(Debug, Default)]
-pub struct PauseMeter(Mutex<Pauses>);
+pub struct PauseMeter(Mutex<PauseHistory>);
 
 #[derive(Debug, Default)]
-struct Pauses {
+struct PauseHistory {
     last_tick: Option<Instant>,
     /// The length of all pauses before `last_tick`.
     earlier: Duration,
@@ -44,7 +44,7 @@ impl PauseMeter {
     }
 }
 
-impl Pauses {
+impl PauseHistory {
     fn tick(&mut self) {
         self.earlier += self.since_tick();
         self.resumed_at = self.resumed_at();

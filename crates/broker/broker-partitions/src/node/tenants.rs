@@ -28,7 +28,7 @@ tokio::task_local! {
 #[derive(Debug)]
 pub struct Tenants {
     cluster: Arc<dyn Cluster>,
-    table: RwLock<Table>,
+    table: RwLock<TenantTable>,
     memory: TenantMemory,
     /// Advances when this node learns that a user name now belongs to a different account, as when a user is deleted
     /// and added again.
@@ -36,7 +36,7 @@ pub struct Tenants {
 }
 
 #[derive(Debug)]
-struct Table {
+struct TenantTable {
     by_name: SortedMap<Box<str>, Tenant>,
     /// The catalog from which the tenants' current quotas were read.
     catalog: Arc<Catalog>,
@@ -70,7 +70,7 @@ pub fn with_tenant(mut record: Record, name: Option<&str>) -> Record {
 
 impl Tenants {
     pub(crate) fn new(cluster: Arc<dyn Cluster>) -> Arc<Self> {
-        let table = RwLock::new(Table {
+        let table = RwLock::new(TenantTable {
             by_name: SortedMap::new(),
             catalog: cluster.catalog(),
             prune_at: KEPT_MIN,

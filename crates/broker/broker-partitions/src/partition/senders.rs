@@ -14,10 +14,10 @@ use wire::batch::Producer;
 const IDS_MAX: usize = 32;
 
 #[derive(Debug, Default)]
-pub struct ForwardingIds(Mutex<SortedMap<ProducerId, IdState>>);
+pub struct ForwardingProducerIds(Mutex<SortedMap<ProducerId, ProducerIdState>>);
 
 #[derive(Debug)]
-struct IdState {
+struct ProducerIdState {
     next: Sequence,
     /// The number of batches that are still waiting for their outcome. It is limited because a leader deduplicates only
     /// a producer's last few batches.
@@ -27,12 +27,12 @@ struct IdState {
 /// A guard for the producer id of a batch in flight. Dropping it without [`ProducerIdLease::placed`] retires the id.
 #[derive(Debug)]
 pub struct ProducerIdLease<'a> {
-    senders: &'a ForwardingIds,
+    senders: &'a ForwardingProducerIds,
     id: ProducerId,
     is_placed: bool,
 }
 
-impl ForwardingIds {
+impl ForwardingProducerIds {
     /// Attaches one of this node's producer ids, unless the batch already has one or none is available.
     pub fn attach(
         &self,
@@ -45,7 +45,7 @@ impl ForwardingIds {
         }
 
         let mut senders = self.0.lock();
-        let has_room = |sender: &IdState| sender.in_flight < PRODUCER_BATCHES_REMEMBERED;
+        let has_room = |sender: &ProducerIdState| sender.in_flight < PRODUCER_BATCHES_REMEMBERED;
         let usable = senders.iter().find(|(_, sender)| has_room(sender));
         let id = match usable {
             Some((id, _)) => Some(*id),
@@ -56,7 +56,7 @@ impl ForwardingIds {
             return (batch, None);
         };
 
-        let sender = senders.entry(id).or_insert(IdState {
+        let sender = senders.entry(id).or_insert(ProducerIdState {
             next: Sequence::ZERO,
             in_flight: 0,
         });
@@ -110,7 +110,7 @@ mod tests {
 
     #[test]
     fn an_id_is_reused_until_one_of_its_batches_is_lost() {
-        let senders = ForwardingIds::default();
+        let senders = ForwardingProducerIds::default();
         let mut ids = 10..;
         let mut attach =
             |records| senders.attach(batch_of(records, 1), || ids.next().map(ProducerId));
@@ -130,7 +130,7 @@ mod tests {
 
     #[test]
     fn no_id_has_more_batches_in_flight_than_a_leader_remembers() {
-        let senders = ForwardingIds::default();
+        let senders = ForwardingProducerIds::default();
         let mut ids = 0..;
         let mut sent = Vec::new();
         for _ in 0..IDS_MAX * PRODUCER_BATCHES_REMEMBERED + 1 {

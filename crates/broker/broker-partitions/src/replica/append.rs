@@ -14,7 +14,7 @@ use wire::transaction::Marker;
 use super::idempotence::check_producer;
 use super::ids::marker::Fingerprint;
 use super::{AppendOutcome, Log, Replica, deposed};
-use crate::node::headroom::Admission;
+use crate::node::headroom::HeadroomReservation;
 
 /// A receiver for the outcome of a batch, or the store's immediate rejection.
 type AppendSubmission = Result<oneshot::Receiver<AppendOutcome>, AppendError>;
@@ -188,7 +188,7 @@ impl Replica {
 
     /// Checks a batch against the disk headroom. A transaction marker may use the headroom. Otherwise its transaction
     /// would stay open, and keep retention from freeing space.
-    pub(super) fn admit(&self, batch: &Batch) -> Result<Option<Admission>, AppendError> {
+    pub(super) fn admit(&self, batch: &Batch) -> Result<Option<HeadroomReservation>, AppendError> {
         match &self.context.headroom {
             Some(headroom) if Marker::read(batch).is_none() => {
                 headroom.admit(batch.bytes().len() as u64).map(Some)

@@ -9,7 +9,7 @@ use wire::Batch;
 use wire::batch::Producer;
 
 use super::outcome::OriginalBatch;
-use super::producers::{SequenceRun, Verdict};
+use super::producers::{SequenceRun, SequenceVerdict};
 use super::{Log, Replica};
 
 impl Replica {
@@ -79,19 +79,21 @@ pub(super) fn check_producer(
     };
     let table = log.producers.table();
     match table.check(producer, header.record_count) {
-        Verdict::Append => Ok(None),
-        Verdict::Duplicate(original) => Ok(Some(OriginalBatch {
+        SequenceVerdict::Append => Ok(None),
+        SequenceVerdict::Duplicate(original) => Ok(Some(OriginalBatch {
             offset: original.base_offset,
             timestamp: original.timestamp,
         })),
-        Verdict::Fenced => Err(PublishError::Fenced),
-        Verdict::OutOfOrder { expected, given } if is_origin_log && given.is_after(expected) => {
+        SequenceVerdict::Fenced => Err(PublishError::Fenced),
+        SequenceVerdict::OutOfOrder { expected, given }
+            if is_origin_log && given.is_after(expected) =>
+        {
             Ok(None)
         }
         // Accept a batch that was delayed while the topic changed its mode. Its sequence number precedes that of its
         // producer's first batch in this log.
-        Verdict::OutOfOrder { .. } if table.is_before_first(producer) => Ok(None),
-        Verdict::OutOfOrder { expected, given } => {
+        SequenceVerdict::OutOfOrder { .. } if table.is_before_first(producer) => Ok(None),
+        SequenceVerdict::OutOfOrder { expected, given } => {
             let expected = expected.to_wire();
             let given = given.to_wire();
             Err(PublishError::OutOfOrder { expected, given })

@@ -19,7 +19,7 @@ use super::outcome::AppendOutcomes;
 
 /// The state that all sleeping replicas of a follower's fetch session share.
 #[derive(Debug)]
-pub struct SessionSignal {
+pub struct FetchSessionSignal {
     pub follower: NodeId,
     last_fetch: AtomicU64,
     is_closed: AtomicBool,
@@ -31,7 +31,7 @@ pub struct SessionSignal {
 /// A follower's replica that is caught up, so that the leader need not check it on each fetch.
 #[derive(Debug)]
 pub struct SleepingReplica {
-    pub session: Arc<SessionSignal>,
+    pub session: Arc<FetchSessionSignal>,
     /// The replica's index among the partitions of the fetch session.
     pub place: usize,
     pub epoch: LeaderEpoch,
@@ -52,7 +52,7 @@ pub(super) struct IdleState {
     is_settled: bool,
 }
 
-impl SessionSignal {
+impl FetchSessionSignal {
     pub fn new(follower: NodeId, now: Instant) -> Arc<Self> {
         Arc::new(Self {
             follower,
@@ -183,7 +183,7 @@ mod tests {
         let replica = replica(partition(1, 0), Mode::Leader, end);
         let began = Instant::ZERO;
         replica.agree(&agreed, began);
-        let session = SessionSignal::new(NodeId(1), began);
+        let session = FetchSessionSignal::new(NodeId(1), began);
         let unsettled = &replica.context.unsettled;
         let sleeper = |end| SleepingReplica {
             session: Arc::clone(&session),

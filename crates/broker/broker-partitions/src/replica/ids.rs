@@ -20,7 +20,7 @@ use tokio::sync::oneshot;
 use self::marker::Fingerprint;
 pub use self::table::{MessageIdPool, MessageIdTable};
 use super::{AppendOutcome, Log, Replica};
-use crate::metadata::{MetadataDb, RememberedId};
+use crate::metadata::{MessageIdEntry, MetadataDb};
 
 impl Replica {
     /// Returns the offset of the oldest id in the deduplication window, or the high watermark if that is lower. Every
@@ -72,7 +72,7 @@ impl Replica {
 
     /// Returns the first ids in a range of offsets, in offset order and up to a page limit. The result is empty only if
     /// the range has no ids.
-    pub fn page_of_ids(&self, offsets: &Range<Offset>) -> Vec<RememberedId> {
+    pub fn page_of_ids(&self, offsets: &Range<Offset>) -> Vec<MessageIdEntry> {
         self.lock_log().ids.page(offsets)
     }
 

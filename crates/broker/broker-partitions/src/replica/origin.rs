@@ -17,9 +17,9 @@ use wire::{Batch, BatchHeader, EpochStart};
 
 use super::ids::marker::{Fingerprint, accepted_at};
 use super::jumps::marker_of;
-use super::producers::Verdict;
+use super::producers::SequenceVerdict;
 use super::replication::WriteCompletion;
-use super::signer::Signer;
+use super::signer::BatchSigner;
 use super::{AppendOutcome, Log, Replica, SkippedOffsets};
 use crate::metadata::MetadataDb;
 
@@ -27,7 +27,7 @@ use crate::metadata::MetadataDb;
 pub struct OriginLogState {
     pub skipped: SkippedOffsets,
     /// The signer of new batches. It is set only on this node's own origin log, and only if the topic is signed.
-    pub signer: OnceLock<Arc<Signer>>,
+    pub signer: OnceLock<Arc<BatchSigner>>,
     /// The offset at which readers leave this log for the topic's successor, which replaces the topic after a change of
     /// mode. It is `u64::MAX` until [`Replica::hide_from`] sets it.
     pub(super) final_end: AtomicU64,
@@ -167,7 +167,7 @@ impl Replica {
         let header = batch.header();
         let producer = header.producer?;
         let log = self.log.lock();
-        let Verdict::Duplicate(original) =
+        let SequenceVerdict::Duplicate(original) =
             log.producers.table().check(producer, header.record_count)
         else {
             return None;

@@ -17,13 +17,13 @@ use wire::batch::Records;
 /// One partition's handle to the node-wide cache.
 #[derive(Debug)]
 pub struct PartialBatchCache {
-    node: Arc<Mutex<NodeBatchCache>>,
+    node: Arc<Mutex<SharedPartialBatchCache>>,
     /// Incremented whenever stored records are truncated or replaced.
     version: AtomicU64,
 }
 
 #[derive(Debug, Default)]
-pub struct NodeBatchCache {
+pub struct SharedPartialBatchCache {
     rests: SortedMap<(PartitionId, Offset), CachedPartialBatch>,
     /// The keys in insertion order.
     ages: SortedMap<u64, (PartitionId, Offset)>,
@@ -53,7 +53,7 @@ pub struct CachedPartialBatch {
 }
 
 impl PartialBatchCache {
-    pub const fn new(node: Arc<Mutex<NodeBatchCache>>) -> Self {
+    pub const fn new(node: Arc<Mutex<SharedPartialBatchCache>>) -> Self {
         Self {
             node,
             version: AtomicU64::new(0),
@@ -110,7 +110,7 @@ impl PartialBatchCache {
     }
 }
 
-impl NodeBatchCache {
+impl SharedPartialBatchCache {
     fn before(&self, partition: PartitionId, next: Offset) -> Option<&CachedPartialBatch> {
         let keys = (partition, Offset::ZERO)..=(partition, next);
         self.rests.range(keys).next_back().map(|(_, rest)| rest)

@@ -34,11 +34,11 @@ pub struct ProducerTable {
     entries: Vec<Entry>,
     /// The sum of [`Entry::heap_bytes`].
     heap_bytes: usize,
-    reach: Coverage,
+    reach: ProducerCoverage,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum Coverage {
+enum ProducerCoverage {
     /// The table covers the whole local log.
     #[default]
     Log,
@@ -80,7 +80,7 @@ pub struct SequenceRun {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum SequenceVerdict {
     /// Append the batch, and call [`ProducerTable::record`].
     Append,
     Duplicate(RememberedBatch),
@@ -96,14 +96,14 @@ pub(crate) enum Verdict {
 impl ProducerTable {
     pub fn lacking() -> Self {
         Self {
-            reach: Coverage::Lacking,
+            reach: ProducerCoverage::Lacking,
             ..Self::default()
         }
     }
 
     /// Marks the table as complete for all batches before `up_to`.
     pub const fn complete_before(mut self, up_to: Offset) -> Self {
-        self.reach = Coverage::FromLeader(up_to);
+        self.reach = ProducerCoverage::FromLeader(up_to);
         self
     }
 
@@ -111,26 +111,26 @@ impl ProducerTable {
     /// `catches_up` is true for a follower that is catching up, which may miss batches that were deleted or compacted.
     pub(crate) fn is_lacking(&self, up_to: Offset, catches_up: bool) -> bool {
         match self.reach {
-            Coverage::Log => catches_up,
-            Coverage::FromLeader(from_leader) => catches_up && from_leader < up_to,
-            Coverage::Lacking => true,
+            ProducerCoverage::Log => catches_up,
+            ProducerCoverage::FromLeader(from_leader) => catches_up && from_leader < up_to,
+            ProducerCoverage::Lacking => true,
         }
     }
 
     /// Checks a batch of `record_count` records, without changing the table.
-    pub(crate) fn check(&self, producer: Producer, record_count: u32) -> Verdict {
+    pub(crate) fn check(&self, producer: Producer, record_count: u32) -> SequenceVerdict {
         let given = producer.base_sequence;
         let Some(entry) = self.get(producer.id) else {
-            return Verdict::Append;
+            return SequenceVerdict::Append;
         };
         if producer.epoch < entry.epoch {
-            return Verdict::Fenced;
+            return SequenceVerdict::Fenced;
         }
         if producer.epoch > entry.epoch {
             return in_order(Sequence::ZERO, given);
         }
         match entry.find(given, record_count) {
-            Some(original) => Verdict::Duplicate(original),
+            Some(original) => SequenceVerdict::Duplicate(original),
             None => in_order(entry.next, given),
         }
     }
@@ -223,8 +223,8 @@ impl ProducerTable {
 
     /// Removes all batches at or above `end`, which were never committed.
     pub(crate) fn roll_back(&mut self, end: Offset) {
-        if matches!(self.reach, Coverage::FromLeader(up_to) if up_to > end) {
-            self.reach = Coverage::Lacking;
+        if matches!(self.reach, ProducerCoverage::FromLeader(up_to) if up_to > end) {
+            self.reach = ProducerCoverage::Lacking;
         }
         for entry in &mut self.entries {
             let kept = entry.batches.partition_point(|it| it.base_offset < end);
@@ -356,10 +356,10 @@ impl Entry {
     }
 }
 
-fn in_order(expected: Sequence, given: Sequence) -> Verdict {
+fn in_order(expected: Sequence, given: Sequence) -> SequenceVerdict {
     if expected == given {
-        Verdict::Append
+        SequenceVerdict::Append
     } else {
-        Verdict::OutOfOrder { expected, given }
+        SequenceVerdict::OutOfOrder { expected, given }
     }
 }

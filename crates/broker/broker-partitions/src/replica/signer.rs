@@ -16,12 +16,12 @@ pub const SEED_BYTES: usize = 32;
 const PURPOSE: &[u8] = b"hark batch 1";
 
 #[derive(Debug)]
-pub struct Signer {
+pub struct BatchSigner {
     pair: Ed25519KeyPair,
     pub public: PublicKey,
 }
 
-impl Signer {
+impl BatchSigner {
     /// Loads the key, or creates it from `new_seed`. Blocks.
     pub fn open(dir: &Path, new_seed: [u8; SEED_BYTES]) -> std::io::Result<Self> {
         let path = dir.join(FILE);
@@ -84,11 +84,11 @@ mod tests {
     #[test]
     fn a_signature_is_valid_only_for_its_key_log_and_offset() {
         let dir = tempfile::tempdir().unwrap();
-        let signer = Signer::open(dir.path(), [7; SEED_BYTES]).unwrap();
-        let again = Signer::open(dir.path(), [8; SEED_BYTES]).unwrap();
+        let signer = BatchSigner::open(dir.path(), [7; SEED_BYTES]).unwrap();
+        let again = BatchSigner::open(dir.path(), [8; SEED_BYTES]).unwrap();
         assert_eq!(signer.public, again.public);
         let elsewhere = tempfile::tempdir().unwrap();
-        let other = Signer::open(elsewhere.path(), [9; SEED_BYTES]).unwrap();
+        let other = BatchSigner::open(elsewhere.path(), [9; SEED_BYTES]).unwrap();
 
         let plain = batch_of(1, 0);
         let signed = signer.sign(log(1, 2), plain.clone());
@@ -107,8 +107,8 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         for nothing in [&b""[..], &[0; SEED_BYTES]] {
             std::fs::write(dir.path().join(FILE), nothing).unwrap();
-            let signer = Signer::open(dir.path(), [7; SEED_BYTES]).unwrap();
-            let again = Signer::open(dir.path(), [8; SEED_BYTES]).unwrap();
+            let signer = BatchSigner::open(dir.path(), [7; SEED_BYTES]).unwrap();
+            let again = BatchSigner::open(dir.path(), [8; SEED_BYTES]).unwrap();
             assert_eq!(signer.public, again.public);
         }
     }
@@ -117,7 +117,7 @@ mod tests {
     fn an_invalid_key_file_is_rejected() {
         let dir = tempfile::tempdir().unwrap();
         std::fs::write(dir.path().join(FILE), "short").unwrap();
-        let error = Signer::open(dir.path(), [7; SEED_BYTES]).unwrap_err();
+        let error = BatchSigner::open(dir.path(), [7; SEED_BYTES]).unwrap_err();
         assert_eq!(error.kind(), ErrorKind::InvalidData);
     }
 }

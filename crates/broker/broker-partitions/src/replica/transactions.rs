@@ -22,7 +22,7 @@ use model::{Offset, ProducerId};
 use parking_lot::Mutex;
 use wire::{Batch, BatchHeader};
 
-use self::admission::Admissions;
+use self::admission::TransactionAdmissions;
 pub use self::admission::{AdmissionPermit, AdmissionTicket};
 pub use self::compaction::OutcomePin;
 use super::Replica;
@@ -38,7 +38,7 @@ pub(super) struct Transactions {
 #[derive(Debug)]
 struct State {
     table: TransactionTable,
-    admissions: Admissions,
+    admissions: TransactionAdmissions,
     memory: PoolShare,
     /// Counts the readers that have read batches, but not filtered them yet. Each of them holds a clone.
     pins: Arc<()>,
@@ -53,7 +53,7 @@ impl Replica {
         let state = State {
             superseding_end: table.held_from().unwrap_or_else(|| self.synced_end()),
             table,
-            admissions: Admissions::default(),
+            admissions: TransactionAdmissions::default(),
             memory,
             pins: Arc::default(),
         };

@@ -42,12 +42,12 @@ pub struct GossipState {
     pub own_log_progress: Mutex<OwnLogProgress>,
     pub clock: TopicClock,
     /// The live hubs that store the topic. `None` until they are first determined.
-    pub holders: Mutex<Option<Box<[Holder]>>>,
+    pub holders: Mutex<Option<Box<[HoldingHub]>>>,
 }
 
 /// A hub that stores a topic, and has neither restarted nor been seen down since this entry was created.
 #[derive(Debug, Clone, Copy)]
-pub struct Holder {
+pub struct HoldingHub {
     pub node: NodeId,
     pub incarnation: Incarnation,
     /// The number that this node assigned when it saw the hub begin to store the topic, restart or come back. Later
@@ -75,7 +75,7 @@ pub struct ImplicitSubscription {
     pub asking: tokio::sync::Mutex<Option<Instant>>,
 }
 
-impl Holder {
+impl HoldingHub {
     pub fn find(holders: &[Self], node: NodeId, incarnation: Incarnation) -> Option<Self> {
         let mut holders = holders.iter().copied();
         holders.find(|it| it.node == node && it.incarnation == incarnation)

@@ -150,7 +150,7 @@ fn record_before(
     })
 }
 
-struct RangeSearch {
+struct RangeSearchResult {
     found: Option<Delivered>,
     /// The lowest offset covered, which may precede the range because batches are read whole.
     first: Offset,
@@ -163,10 +163,10 @@ fn look_through(
     replica: &Replica,
     key: Option<&Bytes>,
     range: Range<Offset>,
-) -> Result<RangeSearch, FetchError> {
+) -> Result<RangeSearchResult, FetchError> {
     let start = replica.start();
     let index = replica.id.index;
-    let mut looked = RangeSearch {
+    let mut looked = RangeSearchResult {
         found: None,
         first: range.start,
         bytes: 0,

@@ -46,9 +46,9 @@ pub struct HiddenRunBlock {
 }
 
 #[derive(Debug)]
-struct Runs;
+struct RunBlockFormat;
 
-impl Format for Runs {
+impl Format for RunBlockFormat {
     const NAME: &str = "a block of offsets without messages";
     const VARINTS: bool = true;
 }
@@ -123,7 +123,7 @@ impl HiddenRunBlock {
             first: runs.iter().fold(end, |first, (from, _)| first.min(*from)),
             end,
             count: relative.iter().map(|(_, length)| length).sum(),
-            runs: Writer::<Runs>::default().put(&relative).finish(),
+            runs: Writer::<RunBlockFormat>::default().put(&relative).finish(),
         }
     }
 
@@ -143,7 +143,7 @@ impl HiddenRunBlock {
         if from <= self.first || ahead == 0 {
             return self.count.min(ahead);
         }
-        match Reader::<Runs>::new(&self.runs).last::<Vec<(u64, u64)>>() {
+        match Reader::<RunBlockFormat>::new(&self.runs).last::<Vec<(u64, u64)>>() {
             Ok(runs) => runs
                 .iter()
                 .map(|(distance, length)| ahead.saturating_sub(*distance).min(*length))

@@ -21,13 +21,13 @@ pub(super) struct NewestRecords<'a> {
     pub(super) ranges: &'a [StoredRange],
     /// The last record of each key in the log that is being added.
     last_in_log: HashMap<KeyHash, RecordVersion>,
-    candidates: HashMap<KeyHash, Candidate>,
+    candidates: HashMap<KeyHash, RepublishCandidate>,
     hashers: (RandomState, RandomState),
     /// The range that a key's first hash must lie in for this pass. Keys that do not fit in memory are left to later passes.
     hashes: RangeInclusive<u64>,
 }
 
-struct Candidate {
+struct RepublishCandidate {
     version: RecordVersion,
     /// The latest link (the target topic or one of its predecessors) in which the comparison has found the key.
     link: Option<TopicId>,
@@ -68,7 +68,7 @@ impl<'a> NewestRecords<'a> {
     #[expect(clippy::iter_over_hash_type, reason = "keys are independent")]
     pub(super) fn finish_log(&mut self) {
         for (key, version) in std::mem::take(&mut self.last_in_log) {
-            let known = self.candidates.entry(key).or_insert(Candidate {
+            let known = self.candidates.entry(key).or_insert(RepublishCandidate {
                 version,
                 link: None,
                 beaten_in: Vec::new(),

@@ -20,10 +20,10 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use wire::cursor::{BrowseCursor, BrowseKind, BrowsePosition, BrowsedTopic};
 
 use super::lane::PartitionBuffer;
-use super::merge::Page;
+use super::merge::BrowsePageBuilder;
 use super::survey::TopicBounds;
 use super::{not_stored, selected, unfinished, updated};
-use crate::{ActiveRead, Decoder, ReadPurpose, ReadService, Scan};
+use crate::{ActiveRead, ReadPurpose, ReadService, RecordDecoder, Scan};
 
 /// The interval at which a waiting request looks for records that do not wake it: those in a predecessor, in a new
 /// origin log, or in a partition that was unavailable.
@@ -105,7 +105,7 @@ impl ReadService {
         current: &Topic,
         chain: &[Arc<Topic>],
     ) -> Result<BrowsePage, FetchError> {
-        let mut page = Page::new(request);
+        let mut page = BrowsePageBuilder::new(request);
         let mut generations = Vec::new();
         for (topic, before) in unfinished(chain, &request.cursor).into_iter().rev() {
             let survey = self.subscribe_and_survey(request, topic).await;
@@ -121,7 +121,7 @@ impl ReadService {
     /// Adds the newest records of one generation to the page, and returns its new end offsets.
     async fn advance_page(
         &self,
-        page: &mut Page<'_>,
+        page: &mut BrowsePageBuilder<'_>,
         topic: &Arc<Topic>,
         survey: TopicBounds,
         before: Option<&BrowsedTopic>,
@@ -180,7 +180,7 @@ impl ReadService {
             .map(|index| (index, at(index).unwrap_or(UNRESOLVED_START)))
             .collect();
 
-        let output = Decoder::new(1, ReadOrder::Partition);
+        let output = RecordDecoder::new(1, ReadOrder::Partition);
         let scan = Scan::new(
             current,
             positions,

@@ -7,7 +7,7 @@ use std::ops::Range;
 use model::{Offset, PartitionIndex, Timestamp};
 use wire::cursor::{BrowseKind, BrowsePosition};
 
-use super::window::{Window, WindowEntry};
+use super::window::{BrowseWindow, WindowEntry};
 
 /// The factor by which a window grows after each read.
 const GROWTH: u64 = 4;
@@ -124,7 +124,7 @@ impl PartitionBuffer {
 
     /// Queues the matching records of a window, and sizes the next window for at most `window_max` records. Returns the
     /// number of non-matching records that precede all queued entries, which the page skips immediately.
-    pub(super) fn receive(&mut self, mut window: Window, window_max: u64) -> u64 {
+    pub(super) fn receive(&mut self, mut window: BrowseWindow, window_max: u64) -> u64 {
         let size = window.offsets.end.since(window.offsets.start);
         let records = window.entries.len() as u64;
 

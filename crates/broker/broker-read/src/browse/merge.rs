@@ -36,7 +36,7 @@ const FIRST_WINDOW_MAX: u64 = 16;
 const FIRST_SEARCH_WINDOW: u64 = 64;
 
 /// A response that is being built, and the work done for it.
-pub(super) struct Page<'a> {
+pub(super) struct BrowsePageBuilder<'a> {
     pub(super) request: &'a BrowseRequest,
     records: Vec<BrowsedRecord>,
     gaps: Vec<Gap>,
@@ -63,7 +63,7 @@ impl ReadService {
     /// Moves records from the lanes to the page until it is full, the request has done enough work, or none are left.
     pub(super) async fn merge(
         &self,
-        page: &mut Page<'_>,
+        page: &mut BrowsePageBuilder<'_>,
         topic: &Arc<Topic>,
         lanes: &mut [PartitionBuffer],
     ) -> Result<(), FetchError> {
@@ -149,7 +149,7 @@ impl ReadService {
     /// Reads a window for the first lane in the merge order, and for the following lanes whose queues are empty too.
     async fn read_lanes(
         &self,
-        page: &mut Page<'_>,
+        page: &mut BrowsePageBuilder<'_>,
         topic: &Arc<Topic>,
         merge: &mut PartitionMerger<'_>,
     ) -> Result<(), FetchError> {
@@ -249,7 +249,7 @@ impl<'a> PartitionMerger<'a> {
     }
 }
 
-impl<'a> Page<'a> {
+impl<'a> BrowsePageBuilder<'a> {
     pub(super) const fn new(request: &'a BrowseRequest) -> Self {
         Self {
             request,

@@ -19,7 +19,7 @@ use sorted::Order as _;
 use tokio::time::Instant;
 use wire::cursor::BrowseKind;
 
-use crate::{ActiveRead, Decoder, ReadPurpose, ReadService, Scan};
+use crate::{ActiveRead, ReadPurpose, ReadService, RecordDecoder, Scan};
 
 const READ_BYTES: usize = 512 * 1024;
 /// The size limit of a window's records. A window that reaches it before it is complete is shortened.
@@ -27,7 +27,7 @@ const WINDOW_BYTES_MAX: usize = 2 * 1024 * 1024;
 const SHRINK_FACTOR: u64 = 4;
 
 #[derive(Debug)]
-pub(super) struct Window {
+pub(super) struct BrowseWindow {
     pub(super) offsets: Range<Offset>,
     /// In offset order.
     pub(super) entries: Vec<WindowEntry>,
@@ -57,7 +57,7 @@ impl ReadService {
         topic: &Arc<Topic>,
         index: PartitionIndex,
         mut offsets: Range<Offset>,
-    ) -> Result<Window, FetchError> {
+    ) -> Result<BrowseWindow, FetchError> {
         let is_forward = request.cursor.kind == BrowseKind::Oldest;
         loop {
             let mut window = self.read_prefix(request, topic, index, &offsets).await?;
@@ -86,7 +86,7 @@ impl ReadService {
         topic: &Arc<Topic>,
         index: PartitionIndex,
         offsets: &Range<Offset>,
-    ) -> Result<Window, FetchError> {
+    ) -> Result<BrowseWindow, FetchError> {
         let mut next = offsets.start;
         let end = offsets.end;
         let mut entries = Vec::new();
@@ -106,7 +106,7 @@ impl ReadService {
             entries.extend(examine(request, topic.id, polled.records).await?);
         }
         entries.order_by_key(|it| it.offsets.start);
-        Ok(Window {
+        Ok(BrowseWindow {
             offsets: offsets.start..next.min(end),
             entries,
             bytes,
@@ -125,7 +125,7 @@ impl ReadService {
             vec![(index, offsets.start)],
             ReadPurpose::Cursor,
             ReadAllowance::new(READ_BYTES),
-            Decoder::new(records, ReadOrder::Partition),
+            RecordDecoder::new(records, ReadOrder::Partition),
         );
         let read = ActiveRead::new(scan, Instant::now());
         let never = pin!(pending().fuse());

@@ -10,7 +10,7 @@ use broker_topics::chain::ChainLog;
 use futures_util::{StreamExt as _, stream};
 use model::{Offset, PartitionId, PartitionIndex, TopicId};
 use sorted::{Order as _, SortedMap, SortedSet};
-use tasks::Concurrently as _;
+use tasks::ConcurrentStreamExt as _;
 
 use crate::stored::unanswered;
 use crate::{ReadService, rpc};
@@ -20,7 +20,7 @@ const CALLS_AT_ONCE_MAX: usize = 64;
 
 /// The readable offsets of some logs, or the reasons why their leaders did not report them.
 #[derive(Debug)]
-pub(super) struct Bounds {
+pub(super) struct ReadableRanges {
     logs: SortedMap<PartitionId, Result<Range<Offset>, FetchError>>,
     /// The watermarks that remote leaders have reported.
     pub(super) watermarks: SortedMap<PartitionId, Watermarks>,
@@ -32,7 +32,7 @@ type RemoteBounds = Vec<(
     Result<(Range<Offset>, Option<Watermarks>), FetchError>,
 )>;
 
-impl Bounds {
+impl ReadableRanges {
     pub(super) const fn new(isolation: Isolation) -> Self {
         Self {
             logs: SortedMap::new(),
@@ -109,7 +109,7 @@ impl Bounds {
 
 impl ReadService {
     /// Fetches the bounds of the logs that are missing from `bounds`, with one call for each remote link and leader.
-    pub(super) async fn find_bounds(&self, logs: Vec<&ChainLog>, bounds: &mut Bounds) {
+    pub(super) async fn find_bounds(&self, logs: Vec<&ChainLog>, bounds: &mut ReadableRanges) {
         let mut remote: SortedMap<TopicId, (&Arc<Topic>, SortedSet<_>)> = SortedMap::new();
         for log in logs {
             if bounds.logs.contains_key(&log.id()) {

@@ -39,7 +39,7 @@ pub(super) struct ResponseSize {
 }
 
 #[derive(Debug)]
-pub(super) struct Collector {
+pub(super) struct LinkCollector {
     size: Arc<ResponseSize>,
     /// The smaller of the request's byte limit and the response's current share of the node's memory.
     max_bytes: usize,
@@ -135,7 +135,7 @@ impl PartitionSlot {
     }
 }
 
-impl Collector {
+impl LinkCollector {
     pub(super) fn new(size: &Arc<ResponseSize>, slots: Vec<PartitionSlot>) -> Self {
         Self {
             size: Arc::clone(size),
@@ -146,7 +146,7 @@ impl Collector {
     }
 }
 
-impl ScanOutput for Collector {
+impl ScanOutput for LinkCollector {
     const POLICY: OutputPolicy = OutputPolicy::BATCHES;
 
     fn begin(&mut self, _left: usize, max_bytes: usize) {

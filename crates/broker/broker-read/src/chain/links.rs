@@ -21,7 +21,7 @@ use tokio::sync::SetOnce;
 use tokio::time::{Instant, sleep_until};
 use wire::Batch;
 
-use super::collect::{Collector, PartitionSlot, ResponseSize};
+use super::collect::{LinkCollector, PartitionSlot, ResponseSize};
 use crate::stored::unanswered;
 use crate::{ActiveRead, Interrupt, ReadPurpose, ReadService, Scan};
 
@@ -35,7 +35,7 @@ const FIRST_RESPONSE_WAIT_MIN: Duration = Duration::from_secs(1);
 /// The read of some partitions of one link.
 pub(super) struct LinkRead {
     /// The read, or its error. `None` while the read loop owns the read.
-    read: Option<Result<Box<ActiveRead<Collector>>, FetchError>>,
+    read: Option<Result<Box<ActiveRead<LinkCollector>>, FetchError>>,
     partitions: usize,
     is_forwarded: bool,
     has_run: bool,
@@ -43,7 +43,7 @@ pub(super) struct LinkRead {
 
 /// The result of reading one partition of a link. With an error there are no batches.
 #[derive(Debug, Clone, Default)]
-pub(super) struct LinkPart {
+pub(super) struct LinkPartitionResult {
     pub(super) batches: Vec<Batch>,
     pub(super) next: Offset,
     pub(super) error: Option<FetchError>,
@@ -63,7 +63,7 @@ impl LinkRead {
     ) -> Self {
         let (positions, slots): (Vec<_>, Vec<_>) = slots.into_iter().unzip();
         let partitions = slots.len();
-        let output = Collector::new(size, slots);
+        let output = LinkCollector::new(size, slots);
         let mut scan = Scan::new(topic, positions, ReadPurpose::Chain, share.clone(), output);
         scan.reads_followers |= reads_followers;
         scan.isolation = isolation;
@@ -77,13 +77,13 @@ impl LinkRead {
     }
 
     /// Ends the read. Returns a part for each partition, in their order.
-    pub(super) fn into_parts(self) -> Vec<LinkPart> {
+    pub(super) fn into_parts(self) -> Vec<LinkPartitionResult> {
         let mut read = match self.read.transpose() {
             Ok(Some(read)) => read,
             failed => {
-                let part = LinkPart {
+                let part = LinkPartitionResult {
                     error: failed.err(),
-                    ..LinkPart::default()
+                    ..LinkPartitionResult::default()
                 };
                 return vec![part; self.partitions];
             }
@@ -110,7 +110,7 @@ impl LinkRead {
                 .map(FetchError::LeaderUnavailable);
             let error = slot.error.or(outage);
 
-            LinkPart {
+            LinkPartitionResult {
                 // Deliver the batches and drop the error. The next read hits the error again.
                 error: error.filter(|_| slot.batches.is_empty()),
                 batches: slot.batches,

@@ -14,7 +14,7 @@ use tasks::join_all;
 use tokio::time::Instant;
 use wire::Batch;
 
-use super::bounds::Bounds;
+use super::bounds::ReadableRanges;
 use super::collect::{PartitionSlot, ResponseLimits, ResponseSize};
 use super::links::LinkRead;
 use crate::{ReadService, rpc};
@@ -60,7 +60,7 @@ impl ReadService {
         let logs: Vec<&ChainLog> = logs.collect();
         let positions = logs.iter().map(|log| (*log, Offset::ZERO)).collect();
         self.subscribe_for(positions, mode).await;
-        let mut bounds = Bounds::new(isolation);
+        let mut bounds = ReadableRanges::new(isolation);
         self.find_bounds(logs, &mut bounds).await;
 
         let mut found = Vec::with_capacity(queries.len());
@@ -74,7 +74,7 @@ impl ReadService {
     async fn find(
         &self,
         query: &Result<(Vec<ChainLog>, OffsetQuery), FetchError>,
-        bounds: &Bounds,
+        bounds: &ReadableRanges,
     ) -> OffsetLookup {
         let (logs, query) = query.as_ref().map_err(Clone::clone)?;
         let bound = |offset| FoundOffset {

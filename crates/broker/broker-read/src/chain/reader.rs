@@ -8,8 +8,8 @@ use broker_topics::chain::{Chain, ChainLog};
 use model::Offset;
 use wire::Batch;
 
-use super::bounds::Bounds;
-use super::links::LinkPart;
+use super::bounds::ReadableRanges;
+use super::links::LinkPartitionResult;
 
 #[derive(Debug)]
 pub(super) struct PartitionReader {
@@ -22,7 +22,7 @@ pub(super) struct PartitionReader {
     /// The offset at which the next round of the read begins.
     pub(super) position: Offset,
     /// The result of the latest round.
-    pub(super) part: LinkPart,
+    pub(super) part: LinkPartitionResult,
 }
 
 impl PartitionReader {
@@ -33,7 +33,7 @@ impl PartitionReader {
             logs: Vec::new(),
             current: None,
             position: requested.offset,
-            part: LinkPart::default(),
+            part: LinkPartitionResult::default(),
         }
     }
 
@@ -58,10 +58,10 @@ impl PartitionReader {
             self.find_log()
         });
         self.current = located.as_ref().ok().copied().flatten();
-        self.part = LinkPart {
+        self.part = LinkPartitionResult {
             next: self.position,
             error: located.err(),
-            ..LinkPart::default()
+            ..LinkPartitionResult::default()
         };
     }
 
@@ -129,7 +129,7 @@ impl PartitionReader {
         last.filter(|log| has_bounds && !log.span.is_final())
     }
 
-    pub(super) fn into_part(self, bounds: &Bounds) -> Result<ChainReadResult, FetchError> {
+    pub(super) fn into_part(self, bounds: &ReadableRanges) -> Result<ChainReadResult, FetchError> {
         let start = bounds.start_at_least(&self.logs);
         let end = match self.logs.last().map(|last| (last, bounds.end(last))) {
             Some((_, Ok(end))) => Ok(end),
@@ -153,7 +153,7 @@ impl PartitionReader {
             .filter(|it| it.stable < it.high)
             .map(|it| it.stable);
 
-        let LinkPart { batches, next, .. } = self.part;
+        let LinkPartitionResult { batches, next, .. } = self.part;
         match self.part.error {
             None => {
                 // The local replica of an origin log may end before a position that the reader has reached on another

@@ -12,7 +12,7 @@ use broker_partitions::topic::Topic;
 use catalog::Catalog;
 use model::{Offset, PartitionIndex};
 use tokio::time::{Instant, sleep};
-use wire::cursor::{Cursor, Snapshot};
+use wire::cursor::{Cursor, SnapshotProgress};
 
 use crate::ReadService;
 
@@ -36,8 +36,8 @@ impl ReadService {
         };
         let end = match from.snapshot() {
             None => return Some(from),
-            Some(Snapshot::Skipping(end)) => Some(end.clone()),
-            Some(Snapshot::Completing(_) | Snapshot::Complete) => None,
+            Some(SnapshotProgress::Skipping(end)) => Some(end.clone()),
+            Some(SnapshotProgress::Completing(_) | SnapshotProgress::Complete) => None,
         };
 
         let lacks = || {
@@ -67,7 +67,7 @@ impl ReadService {
         // This node lacks records below the snapshot's end. Stop skipping superseded records, because skipping needs an
         // index of all those records.
         if !before_end.is_empty() {
-            from = from.with_snapshot(end.map(Snapshot::Completing));
+            from = from.with_snapshot(end.map(SnapshotProgress::Completing));
         }
         Some(from)
     }

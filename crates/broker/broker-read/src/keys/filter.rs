@@ -14,16 +14,16 @@ use bytes::Bytes;
 use model::{Delivered, Header, Offset, PartitionIndex, Record};
 use sorted::SortedSet;
 use tokio::time::Instant;
-use wire::cursor::{Cursor, Snapshot};
+use wire::cursor::{Cursor, SnapshotProgress};
 use wire::{REPEAT_HEADER, RecordVersion};
 
-use super::hashed::{HashedKeys, LastRecord};
+use super::hashed::{HashedKeyTable, LastRecord};
 use super::{IndexFreshness, IndexState};
 use crate::{ReadService, detached};
 
 /// Decides for each record of one read, in order, whether the reader gets it.
 struct RecordFilter<'a> {
-    index: &'a IndexState<HashedKeys>,
+    index: &'a IndexState<HashedKeyTable>,
     link: &'a Topic,
     generation: usize,
     /// The snapshot's end. Set only while superseded records are being skipped.
@@ -56,8 +56,8 @@ impl ReadService {
             return Ok(true);
         };
         let (end, freshness) = match (from.snapshot(), link.needs_leaders()) {
-            (Some(Snapshot::Skipping(end)), true) => (Some(end), IndexFreshness::Known),
-            (Some(Snapshot::Skipping(end)), false) => (Some(end), IndexFreshness::Current),
+            (Some(SnapshotProgress::Skipping(end)), true) => (Some(end), IndexFreshness::Known),
+            (Some(SnapshotProgress::Skipping(end)), false) => (Some(end), IndexFreshness::Current),
             (Some(_), false) => (None, IndexFreshness::Current),
             _ => return Ok(true),
         };

@@ -32,13 +32,13 @@ const AGE_MAX: Duration = Duration::from_secs(24 * 3600);
 const INCOMPLETE_AGE_MAX: Duration = Duration::from_secs(600);
 
 #[derive(Debug)]
-pub(crate) struct HashedKeys {
+pub(crate) struct HashedKeyTable {
     /// The buckets, each sorted by hash. All entries of a key belong to the same generation, that is, to the same topic
     /// or predecessor.
     buckets: SortedMap<u16, Vec<Entry>>,
     /// A hasher with a secret key, so that publishers cannot cause collisions.
     hasher: RandomState,
-    coverage: Coverage,
+    coverage: KeyCoverage,
     memory: PoolShare,
     built_at: Instant,
 }
@@ -63,7 +63,7 @@ pub(super) struct LastRecord {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Coverage {
+enum KeyCoverage {
     Complete,
     /// A key was omitted for lack of memory. No further keys are added, because the newest record of such a key may
     /// have been omitted too.
@@ -85,7 +85,7 @@ struct Entry {
     timestamp: Timestamp,
 }
 
-impl IndexState<HashedKeys> {
+impl IndexState<HashedKeyTable> {
     pub(crate) fn look_up(&self, key: &[u8]) -> KeyLookup {
         if self.progress.is_in_predecessor {
             return KeyLookup::Unknown;
@@ -96,19 +96,19 @@ impl IndexState<HashedKeys> {
                 Some(link) => KeyLookup::In(link, versions),
                 None => KeyLookup::Unknown,
             },
-            None if self.coverage == Coverage::Complete => KeyLookup::Absent,
+            None if self.coverage == KeyCoverage::Complete => KeyLookup::Absent,
             None => KeyLookup::Unknown,
         }
     }
 }
 
-impl HashedKeys {
+impl HashedKeyTable {
     pub(super) fn new(mut memory: PoolShare) -> Self {
         memory.set(TABLE_BYTES);
         Self {
             buckets: SortedMap::new(),
             hasher: RandomState::new(),
-            coverage: Coverage::Complete,
+            coverage: KeyCoverage::Complete,
             memory,
             built_at: Instant::now(),
         }
@@ -147,7 +147,7 @@ impl HashedKeys {
         let range = entries_of(bucket, entry.hash);
         let known = bucket.get_mut(range.clone()).unwrap_or_default();
         match known.first().map(|it| it.generation) {
-            None if self.coverage == Coverage::Complete => self.add(entry, range),
+            None if self.coverage == KeyCoverage::Complete => self.add(entry, range),
             None => {}
             Some(latest) if latest > generation => {}
             Some(latest) if latest < generation => {
@@ -173,7 +173,7 @@ impl HashedKeys {
         }
         if cost > self.memory.room() {
             self.remove(entry.hash, others);
-            self.coverage = Coverage::Partial;
+            self.coverage = KeyCoverage::Partial;
             return;
         }
 
@@ -195,7 +195,7 @@ impl HashedKeys {
 
     fn give_up(&mut self) {
         self.clear();
-        self.coverage = Coverage::Unreliable;
+        self.coverage = KeyCoverage::Unreliable;
     }
 
     fn hash(&self, key: &[u8]) -> KeyHash {
@@ -210,22 +210,22 @@ impl HashedKeys {
     }
 }
 
-impl KeyTable for HashedKeys {
+impl KeyTable for HashedKeyTable {
     fn prepare(&mut self, _: &Node) -> bool {
         let age = self.built_at.elapsed();
         match self.coverage {
-            Coverage::Complete => age < AGE_MAX,
+            KeyCoverage::Complete => age < AGE_MAX,
             // Rebuild only if the table can grow by at least half, so that all attempts together cost only a few times as much
             // as the final one.
-            Coverage::Partial if self.memory.room() > self.memory.bytes() / 2 => false,
-            Coverage::Partial | Coverage::Unreliable => age < INCOMPLETE_AGE_MAX,
+            KeyCoverage::Partial if self.memory.room() > self.memory.bytes() / 2 => false,
+            KeyCoverage::Partial | KeyCoverage::Unreliable => age < INCOMPLETE_AGE_MAX,
         }
     }
 
     fn clear(&mut self) {
         self.buckets.clear();
         self.memory.set(TABLE_BYTES);
-        self.coverage = Coverage::Complete;
+        self.coverage = KeyCoverage::Complete;
         self.built_at = Instant::now();
     }
 
@@ -281,7 +281,7 @@ mod tests {
         }
     }
 
-    fn newest(table: &HashedKeys, key: &[u8]) -> Option<RecordVersion> {
+    fn newest(table: &HashedKeyTable, key: &[u8]) -> Option<RecordVersion> {
         RecordVersion::newest(table.last_records(key).map(|it| it.version))
     }
 
@@ -303,7 +303,7 @@ mod tests {
             bytes in prop_oneof![Just(1 << 20), TABLE_BYTES..TABLE_BYTES + 600],
         ) {
             let pool = FairPool::with_reserve(bytes, 0);
-            let mut table = HashedKeys::new(pool.share());
+            let mut table = HashedKeyTable::new(pool.share());
             let mut last_in_log = SortedMap::new();
             for (at, &(key, log, millis, is_kept)) in arrivals.iter().enumerate() {
                 let offset = arrivals[..at].iter().filter(|it| it.1 == log).count();
@@ -319,7 +319,7 @@ mod tests {
                 let value = of_key.map(|(_, rank)| *rank).max();
                 let value = value.map(|(_, millis, offset, log)| in_log(log, offset, millis));
                 let found = newest(&table, &[key]);
-                if found.is_some() || table.coverage == Coverage::Complete {
+                if found.is_some() || table.coverage == KeyCoverage::Complete {
                     prop_assert_eq!(found, value);
                 }
             }
@@ -329,14 +329,14 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_table_counts_all_of_its_memory_and_stays_within_its_budget() {
         let pool = FairPool::with_reserve(2 << 20, 0);
-        let mut table = HashedKeys::new(pool.share());
+        let mut table = HashedKeyTable::new(pool.share());
         for n in (0..60_000_u64).chain(0..60_000) {
             table.insert(&n.to_be_bytes(), version(n));
         }
         let slots: usize = table.buckets.values().map(Vec::capacity).sum();
         let kept: usize = table.buckets.values().map(Vec::len).sum();
         assert!(slots * size_of::<Entry>() < pool.used() && pool.used() <= 2 << 20);
-        assert!(kept > 45_000 && table.coverage == Coverage::Partial);
+        assert!(kept > 45_000 && table.coverage == KeyCoverage::Partial);
         for n in 0..60_000_u64 {
             let expected = (n < kept as u64).then(|| version(n));
             assert_eq!(newest(&table, &n.to_be_bytes()), expected);

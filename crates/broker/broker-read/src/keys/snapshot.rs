@@ -20,7 +20,7 @@ use broker_api::{
 use futures_util::future::BoxFuture;
 use model::TopicName;
 use tokio::time::Instant;
-use wire::cursor::{Cursor, Snapshot};
+use wire::cursor::{Cursor, SnapshotProgress};
 
 use super::{INDEXING_TIME, IndexFreshness};
 use crate::ReadService;
@@ -38,7 +38,7 @@ impl ReadService {
                 return Ok(end);
             }
             let start = self.resolve_all(topic, ReadStart::Earliest, mode).await?;
-            Ok(start.with_snapshot(Some(Snapshot::Skipping(end))))
+            Ok(start.with_snapshot(Some(SnapshotProgress::Skipping(end))))
         })
     }
 
@@ -133,7 +133,7 @@ impl ReadService {
         freshness: IndexFreshness,
         until: Instant,
     ) -> Result<bool, FetchError> {
-        if let Some(Snapshot::Skipping(_)) = cursor.snapshot()
+        if let Some(SnapshotProgress::Skipping(_)) = cursor.snapshot()
             && let Some(topic) = self.topics.by_name(&request.topic)
         {
             let index = self.lock_keys(&topic, request.mode, freshness, until);
@@ -147,23 +147,23 @@ impl ReadService {
         &self,
         request: &ReadRequest,
         cursor: &Cursor,
-    ) -> Result<Snapshot, FetchError> {
+    ) -> Result<SnapshotProgress, FetchError> {
         if let Some(snapshot) = cursor.snapshot()
-            && let Snapshot::Skipping(end) | Snapshot::Completing(end) = snapshot
+            && let SnapshotProgress::Skipping(end) | SnapshotProgress::Completing(end) = snapshot
         {
             self.topics.refresh_for(end).await?;
             if self.is_before(cursor, end) {
                 return Ok(snapshot.clone());
             }
         }
-        if let Some(Snapshot::Skipping(_)) = cursor.snapshot() {
+        if let Some(SnapshotProgress::Skipping(_)) = cursor.snapshot() {
             let end = self.resolve_all(&request.topic, ReadStart::Latest, request.mode);
             let end = end.await?;
             if self.is_before(cursor, &end) {
-                return Ok(Snapshot::Completing(end));
+                return Ok(SnapshotProgress::Completing(end));
             }
         }
-        Ok(Snapshot::Complete)
+        Ok(SnapshotProgress::Complete)
     }
 
     /// Returns true if `cursor` has not reached `end`. Returns false if `end` belongs to a topic that was deleted.

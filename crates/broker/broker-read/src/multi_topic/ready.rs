@@ -45,7 +45,7 @@ pub struct ReadyTopics {
 
 /// The positions to watch, grouped by the node that serves them.
 #[derive(Default)]
-struct Plan<'a> {
+struct WatchPlan<'a> {
     local: Vec<(&'a TopicPositions, Vec<(PartitionIndex, Offset)>)>,
     remote: WatchedPositions<'a>,
 }
@@ -85,7 +85,7 @@ impl ReadService {
         until = until.min(backoff.resume_at().unwrap_or(until));
 
         let active = lanes.iter().filter(|it| !backoff.is_paused(it.topic.id));
-        let Plan { local, remote } = self.plan(active, reads_followers, &mut found.outages);
+        let WatchPlan { local, remote } = self.plan(active, reads_followers, &mut found.outages);
         let mut watches =
             LeaderWatches::start(&self.calls, remote, until.saturating_duration_since(began));
 
@@ -170,8 +170,8 @@ impl ReadService {
         lanes: impl Iterator<Item = &'a TopicPositions>,
         reads_followers: bool,
         outages: &mut UnavailablePartitions,
-    ) -> Plan<'a> {
-        let mut plan = Plan::default();
+    ) -> WatchPlan<'a> {
+        let mut plan = WatchPlan::default();
         let me = self.node.id();
         for lane in lanes {
             let topic = &lane.topic;

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use wire::cursor::Cursor;
 
 use super::ready::{ReadyTopics, TopicPositions};
-use crate::SharedCalls;
+use crate::SharedLeaderCalls;
 use crate::progress::FIRST_RESPONSE_WAIT;
 
 /// The positions to watch at each leader.
@@ -30,7 +30,7 @@ pub(super) struct WatchResponse {
 }
 
 pub(super) struct LeaderWatches<'a> {
-    shared: &'a SharedCalls,
+    shared: &'a SharedLeaderCalls,
     remote: WatchedPositions<'a>,
     calls: FuturesUnordered<BoxFuture<'static, WatchResponse>>,
     /// `joined` has the leaders whose first call is deferred, because the reader has joined another reader's long poll.
@@ -41,7 +41,7 @@ pub(super) struct LeaderWatches<'a> {
 
 impl<'a> LeaderWatches<'a> {
     pub(super) fn start(
-        shared: &'a SharedCalls,
+        shared: &'a SharedLeaderCalls,
         remote: WatchedPositions<'a>,
         wait: Duration,
     ) -> Self {

@@ -1,6 +1,6 @@
 //! The encoding of the API's types.
 
-use broker_partitions::metadata::RememberedId;
+use broker_partitions::metadata::MessageIdEntry;
 use std::time::Duration;
 
 use broker_api::environment::Liveness;
@@ -22,7 +22,7 @@ use wire::{Batch, coded};
 use super::{Reader, RpcFormat, Writer};
 
 coded! { RpcFormat:
-    struct RememberedId { message, offset, timestamp }
+    struct MessageIdEntry { message, offset, timestamp }
     enum Acks {
         0 => None,
         1 => Leader,

@@ -9,9 +9,9 @@ use sorted::Order as _;
 /// Each partition's rank among its topic's partitions with the same preferred leader. Computed lazily, and valid for
 /// one revision of the catalog.
 #[derive(Debug, Default)]
-pub(super) struct InterimLeaders(HashMap<TopicId, Vec<usize>>);
+pub(super) struct InterimLeaderRanks(HashMap<TopicId, Vec<usize>>);
 
-impl InterimLeaders {
+impl InterimLeaderRanks {
     /// Chooses a partition's leader among the in-sync replicas that are not excluded. Chooses the preferred leader if
     /// it is among them. Otherwise the choice depends only on this partition's rank and ISR, so changes to other
     /// partitions do not affect it.

@@ -11,7 +11,7 @@ use model::{Instant, Mode, NodeId, PartitionId, PartitionIndex};
 use sorted::SortedSet;
 
 use super::change;
-use super::interim_leaders::InterimLeaders;
+use super::interim_leaders::InterimLeaderRanks;
 use crate::Replication;
 
 /// The interval between checks. A node is replaced only if it is slow in two consecutive checks, so it has this long to
@@ -52,7 +52,7 @@ impl Replication {
 /// Returns transfers for the partitions that `slow` nodes lead and that have an in-sync replica on another node. Returns at
 /// most as many as fit in one command.
 fn transfers(catalog: &Catalog, slow: &SortedSet<NodeId>) -> Vec<PartitionChange> {
-    let mut interim_leaders = InterimLeaders::default();
+    let mut interim_leaders = InterimLeaderRanks::default();
     let mut changes = Vec::new();
     for topic in catalog.topics().filter(|it| it.mode == Mode::Leader) {
         for (index, state) in (0..).map(PartitionIndex).zip(&topic.partitions) {

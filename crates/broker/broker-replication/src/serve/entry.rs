@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use broker_partitions::replica::Replica;
-use broker_partitions::replica::idle::{SessionSignal, SleepingReplica};
+use broker_partitions::replica::idle::{FetchSessionSignal, SleepingReplica};
 use model::{Instant, NodeId, Offset};
 use seglog::ReadError;
 use wire::Batch;
 
-use super::StoreRead;
+use super::StoreReadOutcome;
 use crate::message::{FollowedReplica, FollowerAction, FollowerLog, ReplicaUpdate};
 
 /// The leader's view of one replica of the follower.
@@ -50,7 +50,7 @@ impl SessionReplica {
         partition.follower_synced(node, self.asked.partition.epoch, start..end, now);
     }
 
-    pub(super) fn sleep(&self, session: &Arc<SessionSignal>, place: usize) -> bool {
+    pub(super) fn sleep(&self, session: &Arc<FetchSessionSignal>, place: usize) -> bool {
         let replica = self.replica.as_ref().filter(|_| self.fits);
         replica.is_some_and(|it| {
             it.sleep(SleepingReplica {
@@ -106,11 +106,11 @@ impl SessionReplica {
     pub(super) fn found(
         &mut self,
         node: NodeId,
-        read: Result<StoreRead, ReadError>,
+        read: Result<StoreReadOutcome, ReadError>,
         now: Instant,
     ) -> Option<FollowerAction> {
         match read {
-            Ok(StoreRead { fits, next }) => {
+            Ok(StoreReadOutcome { fits, next }) => {
                 let is_new = fits && !self.fits;
                 self.fits = fits;
                 if is_new {

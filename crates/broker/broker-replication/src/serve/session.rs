@@ -7,7 +7,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_partitions::replica::idle::SessionSignal;
+use broker_partitions::replica::idle::FetchSessionSignal;
 use broker_partitions::replica::{Replica, bytes_of};
 use model::{Instant, NodeId};
 use parking_lot::Mutex;
@@ -26,7 +26,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 type SessionKey = (NodeId, SessionKind);
 
 #[derive(Debug, Default)]
-pub(crate) struct Followers(Mutex<Sessions>);
+pub(crate) struct FollowerSessions(Mutex<Sessions>);
 
 #[derive(Debug, Default)]
 struct Sessions {
@@ -38,7 +38,7 @@ struct Sessions {
 
 #[derive(Debug)]
 pub(super) struct FetchSession {
-    pub(super) signal: Arc<SessionSignal>,
+    pub(super) signal: Arc<FetchSessionSignal>,
     id: u64,
     /// The session's total number of replicas, and the added replicas that no fetch has processed yet.
     added: Mutex<(usize, Vec<FollowedReplica>)>,
@@ -69,7 +69,7 @@ impl Sessions {
     }
 }
 
-impl Followers {
+impl FollowerSessions {
     /// Returns the session of a request. Starts a new one if the request lists its replicas.
     pub(super) fn session(
         &self,
@@ -86,7 +86,7 @@ impl Followers {
             return None;
         }
 
-        let signal = SessionSignal::new(node, now);
+        let signal = FetchSessionSignal::new(node, now);
         let follower = Arc::new(FetchSession {
             id,
             added: Mutex::new((copies.len(), Vec::new())),
@@ -159,7 +159,7 @@ pub(super) struct SessionReplicas {
     bulk: VecDeque<usize>,
     /// True from when the leader asks the follower for bulk fetches until it sends an empty response to one.
     fetches_bulk: bool,
-    signal: Arc<SessionSignal>,
+    signal: Arc<FetchSessionSignal>,
     /// The last time that a fetch renewed the heartbeat of every awake replica, including those that it did not list.
     refreshed: Option<Instant>,
     /// Rotates the serving order, so that no replica is always last.

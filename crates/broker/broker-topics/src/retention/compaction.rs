@@ -2,7 +2,7 @@
 //!
 //! Each node compacts its own replicas, one at a time, once enough new data has been written. It scans the new records
 //! for the last offset of each key, and rewrites the log's *finished parts* without superseded records. A finished part
-//! ([`FinishedPart`]) is a range of the log that receives no more appends.
+//! ([`CompactionUnit`]) is a range of the log that receives no more appends.
 //!
 //! Only committed records supersede others, because uncommitted ones may still be truncated. A pass ends before the
 //! oldest open transaction. Offsets never change.
@@ -24,7 +24,7 @@ use broker_partitions::replica::Replica;
 use broker_partitions::topic::Topic;
 use links::prelude::*;
 use model::{Offset, PartitionId};
-use seglog::{FinishedPart, Health, Store, StoreError};
+use seglog::{CompactionUnit, Health, Store, StoreError};
 use tokio::time::Instant;
 use wire::mqtt::RETAINED_SUFFIX;
 
@@ -101,7 +101,7 @@ impl Retention {
         let finished = parts.last().map_or(Offset::ZERO, |part| part.offsets.end);
         let finished = std::mem::replace(&mut state.finished, finished).min(finished);
 
-        let bytes = |is_wanted: &dyn Fn(&FinishedPart) -> bool| -> u64 {
+        let bytes = |is_wanted: &dyn Fn(&CompactionUnit) -> bool| -> u64 {
             let wanted = parts.iter().filter(|part| is_wanted(part));
             wanted.map(|part| part.bytes).sum()
         };
@@ -172,7 +172,7 @@ impl Retention {
         &self,
         log: &Replica,
         end: Offset,
-    ) -> Result<Vec<FinishedPart>, String> {
+    ) -> Result<Vec<CompactionUnit>, String> {
         let id = log.id;
         let end = end.min(log.stable_end());
         let mut parts = self.node.try_on_disk(move |it| it.finished(id)).await?;
@@ -304,7 +304,7 @@ struct CompactionPass {
     is_full: bool,
 }
 
-/// Adjacent [`FinishedPart`]s of a log, which compaction rewrites as one.
+/// Adjacent [`CompactionUnit`]s of a log, which compaction rewrites as one.
 #[derive(Debug, Default)]
 struct MergeRun {
     offsets: Range<Offset>,

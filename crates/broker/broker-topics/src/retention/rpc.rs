@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use broker_api::error::Outage;
 use broker_nodes::watchdog::rpc::TIME_TIMEOUT;
-use broker_partitions::metadata::RememberedId;
+use broker_partitions::metadata::MessageIdEntry;
 use broker_remote::codec::RpcFormat;
 use broker_remote::{
     CALL_TIMEOUT, EdgeRefusal, EdgeRights, Reply, RpcCall, RpcClient, RpcHandler, RpcRequest,
@@ -34,7 +34,7 @@ pub enum Response {
     /// For each log, pairs of an offset and the minimum age of all records before it.
     Ages(Vec<Vec<(Offset, Duration)>>),
     /// In the order of their offsets. Empty only if the range has none.
-    Ids(Vec<RememberedId>),
+    Ids(Vec<MessageIdEntry>),
 }
 
 wire::coded! { RpcFormat:
@@ -99,7 +99,7 @@ pub(crate) async fn ids(
     node: NodeId,
     log: PartitionId,
     offsets: Range<Offset>,
-) -> Result<Vec<RememberedId>, Outage> {
+) -> Result<Vec<MessageIdEntry>, Outage> {
     let request = Request::Ids {
         log,
         from: offsets.start,

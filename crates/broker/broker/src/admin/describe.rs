@@ -15,11 +15,11 @@ use futures_util::{StreamExt, stream};
 use links::prelude::*;
 use model::{LeaderEpoch, NodeId, PartitionIndex, TopicName};
 use sorted::SortedSet;
-use tasks::Concurrently as _;
+use tasks::ConcurrentStreamExt as _;
 use tokio::time::timeout;
 
 use super::Admin;
-use super::health::HealthCheck;
+use super::health::HealthSnapshot;
 
 const CONCURRENT_TOPICS_MAX: usize = 16;
 const CONCURRENT_PREDECESSORS_MAX: usize = 4;
@@ -68,7 +68,7 @@ impl Admin {
     pub(super) async fn detailed(
         &self,
         topic: Arc<Topic>,
-        health: &HealthCheck<'_>,
+        health: &HealthSnapshot<'_>,
     ) -> TopicDescription {
         let predecessors = stream::iter(self.topics.predecessors_of(&topic).into_iter().rev());
         let predecessors = predecessors.map(|it| self.describe_predecessor(it));

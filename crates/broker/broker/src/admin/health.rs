@@ -21,7 +21,7 @@ use super::Admin;
 const SYNC_CHECK_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A snapshot of the catalog and of the live nodes.
-pub(super) struct HealthCheck<'a> {
+pub(super) struct HealthSnapshot<'a> {
     topics: &'a Topics,
     gossip: &'a Gossip,
     catalog: Arc<Catalog>,
@@ -72,11 +72,11 @@ impl Admin {
             .count()
     }
 
-    pub(super) fn health_check(&self) -> HealthCheck<'_> {
+    pub(super) fn health_check(&self) -> HealthSnapshot<'_> {
         let catalog = self.node.catalog();
         let nodes = catalog.nodes().map(|node| node.id);
         let active = catalog.hubs().filter(|it| it.state == NodeState::Active);
-        HealthCheck {
+        HealthSnapshot {
             topics: &self.topics,
             gossip: &self.gossip,
             up: nodes.filter(|id| self.node.is_up(*id)).collect(),
@@ -87,7 +87,7 @@ impl Admin {
     }
 }
 
-impl HealthCheck<'_> {
+impl HealthSnapshot<'_> {
     pub(super) fn of(&self, topic: TopicId) -> TopicHealth {
         let health = self.links_of(topic).map(|it| {
             if self.unavailable_in(it).next().is_some() {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use broker_api::{ListPage, TopicDescription, TopicFilter, TopicHealth, name_matcher};
 use futures_util::{StreamExt as _, stream};
 use model::TopicName;
-use tasks::Concurrently as _;
+use tasks::ConcurrentStreamExt as _;
 use tokio::time::timeout;
 
 use super::Admin;

@@ -9,7 +9,7 @@ use broker_api::error::{
     AccessError, FetchError, GroupError, MqttError, NodeError, TopicError, TransactionError,
     TrimError,
 };
-use broker_api::{ChangeMode, ClassicError};
+use broker_api::{ChangeMode, ClassicGroupError};
 use broker_partitions::address::describe;
 
 use super::{Call, Client};
@@ -25,7 +25,7 @@ pub(super) struct AuditEntry<'a> {
 }
 
 /// The error of a change.
-pub(super) trait ChangeError {
+pub(super) trait AuditedError {
     /// Returns false if the change was refused.
     fn may_have_applied(&self) -> bool;
 }
@@ -50,7 +50,7 @@ impl<'a> AuditEntry<'a> {
     }
 
     #[inline]
-    pub(super) fn around<T: 'a, E: ChangeError + 'a>(
+    pub(super) fn around<T: 'a, E: AuditedError + 'a>(
         mut self,
         change: Call<'a, T, E>,
     ) -> Call<'a, T, E> {
@@ -95,7 +95,7 @@ impl Drop for AuditEntry<'_> {
 
 macro_rules! by_code {
     ($($error:ty),*) => {$(
-        impl ChangeError for $error {
+        impl AuditedError for $error {
             fn may_have_applied(&self) -> bool {
                 self.code().is_transient() || self.code() == model::ErrorCode::OutcomeUnknown
             }
@@ -105,7 +105,7 @@ macro_rules! by_code {
 by_code!(AccessError, FetchError, GroupError, MqttError);
 by_code!(NodeError, TopicError, TransactionError, TrimError);
 
-impl ChangeError for ClassicError {
+impl AuditedError for ClassicGroupError {
     fn may_have_applied(&self) -> bool {
         matches!(self, Self::Failed(error) if error.may_have_applied())
     }

@@ -1,7 +1,7 @@
 //! Operations of the members of Kafka's classic group protocol, and of the tools that administer their groups.
 
 use broker_api::error::GroupError;
-use broker_api::{ClassicError, CommittedOffset, OffsetError, PartitionMap, PartitionSet};
+use broker_api::{ClassicGroupError, CommittedOffset, OffsetError, PartitionMap, PartitionSet};
 use broker_groups::message::classic::{ClassicRequest, ClassicResponse};
 use broker_groups::unexpected_answer;
 use bytes::Bytes;
@@ -20,7 +20,7 @@ use super::Operation::{Delete, Describe, Read};
 use super::Resource::{self, Group, Topic};
 use super::{Call, Client, Operation, call};
 
-type ClassicCall<'a, T> = Call<'a, T, ClassicError>;
+type ClassicCall<'a, T> = Call<'a, T, ClassicGroupError>;
 
 impl Client {
     /// Returns the node that coordinates each group. The groups need not exist.
@@ -134,7 +134,7 @@ impl Client {
         fence: Option<MemberFence>,
         transaction: Option<groups::Transaction>,
         mut offsets: PartitionMap<Option<CommittedOffset>>,
-    ) -> Result<PartitionMap<OffsetError>, ClassicError> {
+    ) -> Result<PartitionMap<OffsetError>, ClassicGroupError> {
         let mut failures = self.remove_denied(Read, &mut offsets, || OffsetError::Denied);
         let member = fence.as_ref().map(|fence| fence.member.clone());
         let topics = offsets.0.len();
@@ -254,7 +254,7 @@ impl Client {
     pub(super) async fn call_as_member(
         &self,
         request: ClassicRequest,
-    ) -> Result<ClassicResponse, ClassicError> {
+    ) -> Result<ClassicResponse, ClassicGroupError> {
         let group = request.group().clone();
         let granted = || self.authorize(Read, Group(group.as_str()));
         let response = call(granted(), |it| {

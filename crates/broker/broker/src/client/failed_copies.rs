@@ -13,7 +13,7 @@
 use broker_api::error::{
     AccessDenied, COPY_SOURCES_MAX, GroupError, Outage, PermissionError, PublishError,
 };
-use broker_api::{CopySource, FailedCopies, STAMP};
+use broker_api::{DeadLetterSource, DeadLetterSources, STAMP};
 use model::TopicName;
 
 use super::Operation::Write;
@@ -27,7 +27,7 @@ impl Client {
     pub async fn check_failed_copies(
         &self,
         target: &TopicName,
-        copies: &FailedCopies,
+        copies: &DeadLetterSources,
     ) -> Result<(), PublishError> {
         for source in self.unwritable_sources(copies)? {
             let services = self.authorize(Write, Topic(target))?;
@@ -43,15 +43,18 @@ impl Client {
 
     /// Checks copies of failed messages that are scheduled for later. Any topic may have become the failed topic by
     /// then, so the exception for a queue with a different failed topic does not apply.
-    pub(super) fn check_delayed_copies(&self, copies: &FailedCopies) -> Result<(), AccessDenied> {
+    pub(super) fn check_delayed_copies(
+        &self,
+        copies: &DeadLetterSources,
+    ) -> Result<(), AccessDenied> {
         let sources = self.unwritable_sources(copies)?;
         sources.first().map_or(Ok(()), |it| Err(self.denied(it)))
     }
 
     fn unwritable_sources<'a>(
         &self,
-        copies: &'a FailedCopies,
-    ) -> Result<Vec<&'a CopySource>, AccessDenied> {
+        copies: &'a DeadLetterSources,
+    ) -> Result<Vec<&'a DeadLetterSource>, AccessDenied> {
         if copies.0.len() > COPY_SOURCES_MAX {
             let catalog = self.authorize_login()?.node.catalog();
             if !self.may_on_every_topic(Write)? || catalog.topics_with(STAMP).next().is_some() {
@@ -72,7 +75,7 @@ impl Client {
         })
     }
 
-    fn denied(&self, source: &CopySource) -> AccessDenied {
+    fn denied(&self, source: &DeadLetterSource) -> AccessDenied {
         let topic = Box::new(source.topic.clone());
         if self.is_stamping(&topic) {
             PermissionError::StampedCopy(topic).into()

@@ -3,11 +3,11 @@
 use broker_access::{Permit, Right};
 use broker_api::error::PublishError;
 use broker_api::{
-    Acks, ExpectedTopic, FailedCopies, ProducerGrant, Publish, PublishOutcome, Receipt,
+    Acks, DeadLetterSources, ExpectedTopic, ProducerGrant, Publish, PublishOutcome, Receipt,
     TimestampRules, TopicDescription,
 };
 use broker_publish::check::extreme_timestamps;
-use broker_publish::sources::PublishSource;
+use broker_publish::sources::PublisherIdentity;
 use model::{Mode, PartitionIndex, ProducerId, Timestamp, TopicId, TopicName};
 use wire::Batch;
 
@@ -17,7 +17,7 @@ use super::{Call, Client, call};
 use crate::services::Services;
 
 #[derive(Debug, Clone)]
-pub struct TopicProducer {
+pub struct TopicProducerGrant {
     pub grant: ProducerGrant,
     pub topic: TopicDescription,
     pub is_new: bool,
@@ -109,7 +109,7 @@ impl<'a> Client {
     pub fn new_producer_for(
         &'a self,
         name: &'a TopicName,
-    ) -> Call<'a, TopicProducer, PublishError> {
+    ) -> Call<'a, TopicProducerGrant, PublishError> {
         call(self.authorize(Write, Topic(name)), |services| async move {
             let (topic, is_new) = services
                 .topics
@@ -120,7 +120,7 @@ impl<'a> Client {
                 Mode::Gossip => services.publish.new_gossip_producer().await?,
                 Mode::Leader => services.publish.new_producer().await?,
             };
-            Ok(TopicProducer {
+            Ok(TopicProducerGrant {
                 grant,
                 topic,
                 is_new,
@@ -134,7 +134,7 @@ impl<'a> Client {
         publish: &Publish,
     ) -> Result<(), PublishError> {
         self.check_keys(&publish.topic, &publish.records)?;
-        let copies = FailedCopies::among(&publish.records);
+        let copies = DeadLetterSources::among(&publish.records);
         self.check_failed_copies(&publish.topic, &copies).await?;
         let timestamps = publish.records.iter().filter_map(|it| it.timestamp);
         check_timestamps(services, &publish.topic, timestamps)
@@ -159,7 +159,7 @@ impl<'a> Client {
         let client = || address.map(broker_partitions::address::describe);
         tracing::debug!(%topic, messages = count, client = client().map(tracing::field::display), "published");
         if let Some(address) = address {
-            let source = PublishSource {
+            let source = PublisherIdentity {
                 // An IPv4 client of an IPv6 socket is shown with its IPv4 address.
                 client: address.ip().to_canonical(),
                 agent: self.caller().agent.as_deref(),

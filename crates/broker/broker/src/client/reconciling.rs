@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker_api::ClassicError;
+use broker_api::ClassicGroupError;
 use broker_api::error::{FetchError, GroupError};
 use broker_groups::message::classic::{ClassicRequest, ClassicResponse};
 use broker_groups::unexpected_answer;
@@ -21,7 +21,7 @@ use super::Resource::{Group, Topic};
 use super::{Call, Client, call};
 use crate::services::Services;
 
-type ReconcilingCall<'a, T> = Call<'a, T, ClassicError>;
+type ReconcilingCall<'a, T> = Call<'a, T, ClassicGroupError>;
 
 impl Client {
     /// Sends a member's heartbeat. Its subscription omits the topics that the caller may not read.
@@ -148,7 +148,7 @@ async fn change_timings(
     services: &Arc<Services>,
     group: GroupName,
     changes: Vec<(TimingSetting, Option<Duration>)>,
-) -> Result<Vec<(TimingSetting, Duration)>, ClassicError> {
+) -> Result<Vec<(TimingSetting, Duration)>, ClassicGroupError> {
     let request = ClassicRequest::Timings(group, changes);
     match services.groups.call_classic(request).await? {
         ClassicResponse::Timings(timings) => Ok(timings),

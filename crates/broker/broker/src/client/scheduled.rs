@@ -2,7 +2,7 @@
 
 use broker_access::Right;
 use broker_api::error::ScheduleError;
-use broker_api::{Acks, DelayedMessage, FailedCopies, ScheduleReceipt, ScheduledPage};
+use broker_api::{Acks, DeadLetterSources, DelayedMessage, ScheduleReceipt, ScheduledPage};
 use model::TopicName;
 
 use super::Operation::{Read, Write};
@@ -20,7 +20,7 @@ impl<'a> Client {
     ) -> Call<'a, Vec<ScheduleReceipt>, ScheduleError> {
         call(self.authorize(Write, Topic(topic)), |services| async move {
             self.check_keys(topic, messages.iter().map(|it| &it.record))?;
-            let copies = FailedCopies::among(messages.iter().map(|it| &it.record));
+            let copies = DeadLetterSources::among(messages.iter().map(|it| &it.record));
             self.check_delayed_copies(&copies)?;
             let permit = self.permit(Right::ToCreateByPublishing(topic));
             let scheduled = services.scheduler.schedule(topic, messages, acks, permit);

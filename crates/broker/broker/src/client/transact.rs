@@ -1,7 +1,7 @@
 //! The operation that runs a whole transaction in one request.
 
 use broker_api::error::{GroupError, PublishError, TransactError};
-use broker_api::{ConsumedInput, FailedCopies, TransactRequest, TransactResponse};
+use broker_api::{ConsumedInput, DeadLetterSources, TransactRequest, TransactResponse};
 use groups::GroupName;
 use model::Record;
 use model::limits::TRANSACTION_MESSAGES_MAX;
@@ -36,7 +36,7 @@ impl Client {
             for (name, records) in &by_topic {
                 self.check(Write, Topic(name))?;
                 self.check_keys(name, records)?;
-                self.check_failed_copies(name, &FailedCopies::among(records))
+                self.check_failed_copies(name, &DeadLetterSources::among(records))
                     .await?;
             }
 

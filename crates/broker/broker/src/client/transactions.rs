@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use broker_api::error::{FetchError, Outage, PublishError, TransactionError};
 use broker_api::{
-    ActiveProducer, ClassicError, CommittedOffset, DiagnosticFinding, GroupCommit, GroupReport,
-    OffsetError, PartitionMap, PartitionSet, TransactionContext, TransactionDescription,
-    TransactionList,
+    ActiveProducer, ClassicGroupError, CommittedOffset, DiagnosticFinding, GroupCommit,
+    GroupReport, OffsetError, PartitionMap, PartitionSet, TransactionContext,
+    TransactionDescription, TransactionList,
 };
 use broker_publish::chain::participant;
 use broker_topics::lookup::TopicLookup;
@@ -158,7 +158,7 @@ impl Client {
         group: GroupName,
         fence: Option<MemberFence>,
         offsets: PartitionMap<Option<CommittedOffset>>,
-    ) -> TransactionCall<'a, Result<PartitionMap<OffsetError>, ClassicError>> {
+    ) -> TransactionCall<'a, Result<PartitionMap<OffsetError>, ClassicGroupError>> {
         Box::pin(async move {
             let serial = self.enrol_group(transaction, &group).await?;
             let producer = transaction.producer.id;

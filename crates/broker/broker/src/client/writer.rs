@@ -1,7 +1,7 @@
 //! Appends for clients that choose partitions themselves, and see a topic and its predecessors as one topic.
 
 use broker_api::error::{PublishError, TopicError, TransactionError};
-use broker_api::{FailedCopies, PartitionRoute, Receipt, TimestampRules, TransactionContext};
+use broker_api::{DeadLetterSources, PartitionRoute, Receipt, TimestampRules, TransactionContext};
 use broker_publish::chain::ChainAppend;
 use broker_topics::chain::Chain;
 use broker_topics::lookup::TopicLookup;
@@ -83,7 +83,7 @@ impl TopicWriter<'_> {
     pub async fn check_records(
         &self,
         batch: &Batch,
-        copies: &FailedCopies,
+        copies: &DeadLetterSources,
     ) -> Result<(), PublishError> {
         let topic = &self.chain.current().name;
         self.client.check_batch_keys(topic, batch).await?;

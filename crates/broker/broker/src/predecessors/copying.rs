@@ -15,7 +15,7 @@ use catalog::SuccessorLink;
 use futures_util::{StreamExt as _, stream};
 use links::prelude::*;
 use model::{NodeId, PartitionId, PartitionIndex};
-use tasks::Concurrently as _;
+use tasks::ConcurrentStreamExt as _;
 use tokio::time::sleep;
 
 use crate::services::Services;

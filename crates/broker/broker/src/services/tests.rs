@@ -11,7 +11,7 @@ use broker_api::{
 use broker_groups::message::{GroupRequest, GroupResponse};
 use broker_partitions::node::Environment;
 use broker_partitions::standalone::StandaloneCluster;
-use broker_partitions::tasks::Tasks;
+use broker_partitions::tasks::BackgroundTasks;
 use groups::{JoinRequest, MemberSubscription, Request};
 use model::limits::GROUPS_PARTITIONS;
 use model::{TopicId, TopicName};
@@ -24,7 +24,7 @@ use wire::cursor::Cursor;
 
 use super::Services;
 
-async fn broker(initial_rebalance_delay: Duration) -> (Arc<Services>, Tasks, TempDir) {
+async fn broker(initial_rebalance_delay: Duration) -> (Arc<Services>, BackgroundTasks, TempDir) {
     let dir = data_dir();
     let store = open_log(dir.path());
     let mut options = BrokerOptions {

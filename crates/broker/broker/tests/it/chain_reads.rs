@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use broker::{
     Acks, Broker, ChainPosition, ChainReadRequest, ChainReadResult, FetchError, OffsetQuery,
-    PollRequest, ReadAllowance, ReadStart, TopicKey,
+    PollRequest, ReadAllowance, ReadStart, TopicNameOrId,
 };
 use model::limits::TAIL_CACHE_BYTES_PER_PARTITION_MAX;
 use model::{ErrorCode, Mode, NodeId, Offset, PartitionId, PartitionIndex, TopicName};
@@ -67,7 +67,7 @@ pub(crate) fn request(positions: &[(u32, Offset)], wait: Duration) -> ChainReadR
     });
     ChainReadRequest {
         isolation: broker::Isolation::Committed,
-        topics: vec![(TopicKey::Name(name()), positions.collect())],
+        topics: vec![(TopicNameOrId::Name(name()), positions.collect())],
         min_bytes: 1,
         max_bytes: usize::MAX,
         share: ReadAllowance::default(),
@@ -268,7 +268,7 @@ async fn a_deposed_leader_never_reports_a_valid_offset_as_out_of_range() {
 #[tokio::test(start_paused = true)]
 async fn only_partitions_of_other_nodes_are_routed_elsewhere() {
     let (hub, nodes) = cluster(2, 2, 1).await;
-    let key = TopicKey::Name(name());
+    let key = TopicNameOrId::Name(name());
     let all = [0, 1, 2].map(PartitionIndex);
     let elsewhere = u32::from(led(&hub, 0).1 == 0);
     let routes = nodes[0].routes_elsewhere(&key, &all);

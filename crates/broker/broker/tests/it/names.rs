@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use broker::NodeSyntax::{Lenient, Strict};
-use broker::{BrokerOptions, NodeSyntax};
+use broker::NodeIdSyntax::{Lenient, Strict};
+use broker::{BrokerOptions, NodeIdSyntax};
 use model::NodeId;
 use test_broker::{eventually, options};
 
@@ -45,7 +45,7 @@ async fn ids_and_names_resolve_to_one_node_or_fail() {
     let (_hub, nodes) =
         cluster(&["A", "twin", "twin", "011", "100", "0", "42", "a", "Web", ""]).await;
     let names = nodes[9].node_names();
-    let cases: [(&str, NodeSyntax, Result<u16, &str>); 17] = [
+    let cases: [(&str, NodeIdSyntax, Result<u16, &str>); 17] = [
         ("A", Strict, Ok(0)),
         ("a", Strict, Ok(7)),
         ("WEB", Strict, Ok(8)),

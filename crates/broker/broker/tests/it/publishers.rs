@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
-use broker_publish::sources::{PublishSource, Publishers};
+use broker_publish::sources::{PublisherIdentity, Publishers};
 use model::limits::{PUBLISHERS_PER_TOPIC_MAX, PUBLISHERS_REMEMBERED_MAX};
 use model::{Instant, TopicId};
 
@@ -11,8 +11,8 @@ fn at(seconds: u64) -> Instant {
     Instant::ZERO.after(Duration::from_secs(seconds))
 }
 
-fn source(client: u32) -> PublishSource<'static> {
-    PublishSource {
+fn source(client: u32) -> PublisherIdentity<'static> {
+    PublisherIdentity {
         client: IpAddr::from(client.to_be_bytes()),
         agent: Some("test/1"),
         producer: None,

@@ -139,7 +139,7 @@ async fn publishers_on_several_nodes_create_one_topic() {
         let mut ids = Vec::new();
         let mut shared = 0;
         for found in publishing.collect::<Vec<_>>() {
-            let broker::TopicProducer { topic, is_new, .. } = found.await.unwrap().unwrap();
+            let broker::TopicProducerGrant { topic, is_new, .. } = found.await.unwrap().unwrap();
             ids.push(topic.id);
             shared += usize::from(is_new);
         }

@@ -15,7 +15,7 @@ use super::topic::{NewLink, RestoredTopic};
 const GROUPS_AT_ONCE: usize = 32;
 const COMMITS_PER_CALL: usize = 1_000;
 
-pub(super) struct Relocation {
+pub(super) struct LinkMapping {
     /// The restored topics and their predecessors (together called links), by their ids in the backup.
     links: SortedMap<TopicId, NewLink>,
     /// True if the target is the cluster that was backed up. Topics that are not restored may then still exist under
@@ -40,7 +40,7 @@ pub(super) fn subscriptions_to(topics: &[&TopicName], group: &SavedGroup) -> Opt
     })
 }
 
-impl Relocation {
+impl LinkMapping {
     pub(super) fn new(topics: &[RestoredTopic<'_>], is_same_cluster: bool) -> Self {
         Self {
             links: topics.iter().flat_map(RestoredTopic::new_links).collect(),

@@ -13,7 +13,7 @@ use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use super::Stream;
+use super::OutputStream;
 use super::logins::{LoginLimiter, Permit};
 use crate::file::Host;
 use crate::step::Step;
@@ -73,7 +73,7 @@ pub(super) enum StepEnd {
 }
 
 /// Receives the output of a step. Returning false ends the step.
-type OnLine<'a> = &'a (dyn Fn(Stream, Vec<u8>) -> bool + Sync);
+type OnLine<'a> = &'a (dyn Fn(OutputStream, Vec<u8>) -> bool + Sync);
 
 /// Runs the step, and retries with backoff while a server drops the connection.
 pub(super) fn run(host: &Host, step: &Step, logins: &LoginLimiter, on_line: OnLine<'_>) -> StepEnd {
@@ -128,7 +128,7 @@ fn attempt(
         scope.spawn(|| {
             let mut lines = lines(stderr);
             match skip_to_marker(&mut lines, ERR_MARKER) {
-                Ok(()) => drop(lines.all(|line| on_line(Stream::Err, line))),
+                Ok(()) => drop(lines.all(|line| on_line(OutputStream::Err, line))),
                 Err(output) => login_errors = output,
             }
         });
@@ -136,7 +136,7 @@ fn attempt(
         let mut lines = lines(stdout);
         has_started = skip_to_marker(&mut lines, OUT_MARKER).is_ok() && started.send(()).is_ok();
         drop(started);
-        if !lines.all(|line| on_line(Stream::Out, line)) {
+        if !lines.all(|line| on_line(OutputStream::Out, line)) {
             kill(&child);
         }
     });

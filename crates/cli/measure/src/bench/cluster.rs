@@ -14,7 +14,7 @@ use traffic::bench::connection::{Connection, request};
 use traffic::histogram::LatencyHistogram;
 use traffic::progress::count_bar;
 
-use self::usage::Usage;
+use self::usage::ResourceUsage;
 use super::report::{MAX, P50};
 use super::scratch::ScratchDirectory;
 use super::{Session, at_least_one, nodes};
@@ -93,9 +93,9 @@ async fn form(session: &mut Session, scratch: &ScratchDirectory, count: u16) -> 
 
 async fn idle(session: &mut Session, args: &ClusterArgs, cluster: &Cluster) -> Outcome {
     cluster.formed().await?;
-    let before = Usage::of(cluster)?;
+    let before = ResourceUsage::of(cluster)?;
     tokio::time::sleep(args.idle.0).await;
-    let used = Usage::of(cluster)?.since(&before);
+    let used = ResourceUsage::of(cluster)?.since(&before);
     let count = cluster.nodes.len() as f64;
     let seconds = args.idle.0.as_secs_f64();
     let name = format!("{count} nodes idle: processor time of each in a second");

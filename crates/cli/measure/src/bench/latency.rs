@@ -24,7 +24,7 @@ use self::delivery::Reader;
 use self::disk::DiskProbe;
 use self::neighbour::BackgroundLoad;
 use self::publisher::{Publisher, lateness};
-use super::machine::SmallWrites;
+use super::machine::FsyncSampler;
 use super::replicas::wait_in_sync;
 use super::report::{MAX, P50, P99, P999, Report};
 use super::scratch::ScratchDirectory;
@@ -97,7 +97,7 @@ pub(super) async fn run(session: &mut Session, args: &LatencyArgs) -> Outcome {
     let cluster = start(scratch.path(), args).await?;
     let address = create_topic(&cluster, TOPIC, args.mode).await?;
     let mut publisher = Publisher::connect(address, TOPIC, args.every()).await?;
-    let writes = SmallWrites::new(&session.dir)?;
+    let writes = FsyncSampler::new(&session.dir)?;
     let mut neighbour = None;
     if args.beside.0 > 0 {
         let address = create_topic(&cluster, OTHER_TOPIC, args.mode).await?;

@@ -19,7 +19,7 @@ const FILE_BYTES: usize = 64 << 20;
 const COPY_BYTES: usize = 64 << 20;
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Limits {
+pub(super) struct HardwareLimits {
     /// Bytes per second of 1 MiB writes, each followed by `fdatasync`.
     pub large_writes: f64,
     /// Median time of a 4 KiB write and its `fdatasync`, in milliseconds.
@@ -29,12 +29,12 @@ pub(super) struct Limits {
 }
 
 /// Measures the baseline in a temporary file under `dir`. Yields between samples, so it can be cancelled.
-pub(super) async fn measure(dir: &Path, time: Duration) -> Outcome<Limits> {
+pub(super) async fn measure(dir: &Path, time: Duration) -> Outcome<HardwareLimits> {
     let scratch = ScratchDirectory::new(dir)?;
     let file = prewritten(scratch.path(), FILE_BYTES).while_doing("measure the disk")?;
     let large_writes = large(&file, time).await;
     let small_write_ms = small(&file, time).await;
-    Ok(Limits {
+    Ok(HardwareLimits {
         large_writes: large_writes.while_doing("measure the disk")?,
         small_write_ms: small_write_ms.while_doing("measure the disk")?,
         memory_copy: memory(time / 4).await,
@@ -44,14 +44,14 @@ pub(super) async fn measure(dir: &Path, time: Duration) -> Outcome<Limits> {
 /// A source of 4 KiB fsync samples. Disk latency varies from second to second, so samples must be taken during the
 /// benchmark that they are compared with.
 #[derive(Debug)]
-pub(super) struct SmallWrites {
+pub(super) struct FsyncSampler {
     file: File,
     block: Vec<u8>,
     at: usize,
     _scratch: ScratchDirectory,
 }
 
-impl SmallWrites {
+impl FsyncSampler {
     const BYTES: usize = 16 << 20;
 
     pub(super) fn new(dir: &Path) -> Outcome<Self> {

@@ -4,7 +4,7 @@ use serde::Serialize;
 use terminal::output::Table;
 use traffic::histogram::LatencyHistogram;
 
-use super::machine::Limits;
+use super::machine::HardwareLimits;
 
 /// A quantile and its label.
 pub(super) type Quantile = (f64, &'static str);
@@ -34,7 +34,7 @@ struct Row {
 }
 
 impl Report {
-    pub(super) fn new(limits: &Limits) -> Self {
+    pub(super) fn new(limits: &HardwareLimits) -> Self {
         let mut report = Self {
             version: env!("CARGO_PKG_VERSION"),
             debug_build: cfg!(debug_assertions),

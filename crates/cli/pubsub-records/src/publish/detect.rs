@@ -2,7 +2,7 @@
 
 use std::io::Read;
 
-use files::text::LineEnds;
+use files::text::LineEndConverter;
 use memchr::{memchr, memchr_iter, memchr2};
 use model::limits::BATCH_BYTES_MAX;
 use serde::de::IgnoredAny;
@@ -53,7 +53,7 @@ pub(super) fn detect_line_ends(
     input: &mut impl Read,
     head: &mut Vec<u8>,
     warnings: &mut Vec<String>,
-) -> Outcome<Option<LineEnds>> {
+) -> Outcome<Option<LineEndConverter>> {
     let mut searched = 0;
     loop {
         if memchr(b'\n', head.get(searched..).unwrap_or_default()).is_some() {
@@ -71,7 +71,7 @@ pub(super) fn detect_line_ends(
             warnings.push(ONE_RETURN.to_owned());
             None
         }
-        _ => Some(LineEnds::of_returns()),
+        _ => Some(LineEndConverter::of_returns()),
     })
 }
 

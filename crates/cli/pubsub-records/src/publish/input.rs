@@ -7,7 +7,7 @@ use std::fs::File;
 use std::io::{ErrorKind, Read, Seek as _, SeekFrom};
 use std::mem::take;
 
-use files::text::{LineEndReader, LineEnds, Utf8Reader};
+use files::text::{LineEndConverter, LineEndReader, Utf8Reader};
 use terminal::exit::{Failure, FailureContext as _, Outcome};
 use terminal::output::note;
 use tokio::sync::mpsc;
@@ -183,7 +183,7 @@ fn open_text(mut input: Box<dyn Read>, line_options: LineOptions) -> Outcome<For
             let is_json = line_options.key_separator.is_none()
                 && (line_options.needs_json() || starts_with_json_line(&head));
             let line_ends = if is_json {
-                Some(LineEnds::default())
+                Some(LineEndConverter::default())
             } else {
                 detect_line_ends(&mut input, &mut head, &mut warnings)?
             };

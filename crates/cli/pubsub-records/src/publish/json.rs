@@ -30,13 +30,13 @@ pub(super) struct Splitter {
     value: Vec<u8>,
     /// The number of open brackets and braces in `value`.
     depth: usize,
-    string: InString,
+    string: StringState,
     /// Whether whitespace followed the last token.
     has_gap: bool,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum InString {
+enum StringState {
     #[default]
     No,
     Yes,
@@ -81,7 +81,7 @@ impl Splitter {
     }
 
     fn end(&mut self, values: &mut Vec<Vec<u8>>) -> Result<(), JsonError> {
-        if self.depth == 0 && self.string == InString::No {
+        if self.depth == 0 && self.string == StringState::No {
             self.finish(values)?;
         }
         if self.is_between() {
@@ -95,15 +95,15 @@ impl Splitter {
         let ends_line = byte == b'\r' || (byte == b'\n' && !self.is_after_return);
         self.is_after_return = byte == b'\r';
 
-        if self.string != InString::No {
+        if self.string != StringState::No {
             self.string = match (self.string, byte) {
-                (InString::Yes, b'\\') => InString::Escaped,
-                (InString::Yes, b'"') => InString::No,
-                _ => InString::Yes,
+                (StringState::Yes, b'\\') => StringState::Escaped,
+                (StringState::Yes, b'"') => StringState::No,
+                _ => StringState::Yes,
             };
             self.push(byte)?;
             self.line += u64::from(ends_line);
-            return if self.string == InString::No && self.depth == 0 {
+            return if self.string == StringState::No && self.depth == 0 {
                 self.finish(values)
             } else {
                 Ok(())
@@ -151,7 +151,7 @@ impl Splitter {
             }
             b'"' => {
                 self.begin_token()?;
-                self.string = InString::Yes;
+                self.string = StringState::Yes;
                 self.push(byte)?;
             }
             _ => {

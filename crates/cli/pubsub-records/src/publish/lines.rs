@@ -216,7 +216,7 @@ mod tests {
 
     use super::*;
     use crate::publish::input::Reader;
-    use crate::publish::testing::Pieces;
+    use crate::publish::testing::ShortReader;
 
     fn shown(input: &[u8], line_options: LineOptions) -> String {
         let mut reader = Reader::open(Cursor::new(input.to_vec()), line_options).unwrap();
@@ -328,7 +328,7 @@ mod tests {
 
     #[test]
     fn a_slow_input_is_not_held_back() {
-        let input = Pieces(Cursor::new(b"a\nb\n".to_vec()), 1);
+        let input = ShortReader(Cursor::new(b"a\nb\n".to_vec()), 1);
         let mut reader = Reader::open(input, LineOptions::default()).unwrap();
         assert_eq!(reader.next_chunk().unwrap().unwrap().records.len(), 1);
         assert_eq!(reader.next_chunk().unwrap().unwrap().records.len(), 1);

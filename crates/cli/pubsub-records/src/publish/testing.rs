@@ -10,7 +10,7 @@ use super::input::Reader;
 
 /// The result of reading a whole input.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct ReadInput {
+pub struct ParsedInput {
     /// The line in which each message starts, and the message.
     pub messages: Vec<(u64, Bytes)>,
     pub error: Option<String>,
@@ -18,15 +18,15 @@ pub struct ReadInput {
 }
 
 /// An input that returns at most this many bytes for each read.
-pub(super) struct Pieces(pub Cursor<Vec<u8>>, pub usize);
+pub(super) struct ShortReader(pub Cursor<Vec<u8>>, pub usize);
 
 /// Reads an input that arrives in pieces of this size, as `hark pub` does without options.
-pub fn read_lines(input: &[u8], piece_bytes: usize) -> ReadInput {
+pub fn read_lines(input: &[u8], piece_bytes: usize) -> ParsedInput {
     read_input(input, piece_bytes, LineOptions::default())
 }
 
 /// Reads an input that arrives in pieces of this size, as `hark pub --csv` does.
-pub fn read_csv(input: &[u8], piece_bytes: usize, csv_separator: Option<u8>) -> ReadInput {
+pub fn read_csv(input: &[u8], piece_bytes: usize, csv_separator: Option<u8>) -> ParsedInput {
     let line_options = LineOptions {
         is_csv: true,
         csv_separator,
@@ -35,10 +35,14 @@ pub fn read_csv(input: &[u8], piece_bytes: usize, csv_separator: Option<u8>) -> 
     read_input(input, piece_bytes, line_options)
 }
 
-pub(super) fn read_input(input: &[u8], piece_bytes: usize, line_options: LineOptions) -> ReadInput {
-    let mut read = ReadInput::default();
+pub(super) fn read_input(
+    input: &[u8],
+    piece_bytes: usize,
+    line_options: LineOptions,
+) -> ParsedInput {
+    let mut read = ParsedInput::default();
     let mut map = LineMap::default();
-    let input = Pieces(Cursor::new(input.to_vec()), piece_bytes.max(1));
+    let input = ShortReader(Cursor::new(input.to_vec()), piece_bytes.max(1));
     let outcome = Reader::open(input, line_options).and_then(|mut reader| {
         while let Some(chunk) = reader.next_chunk() {
             read.warnings.append(reader.warnings());
@@ -57,14 +61,14 @@ pub(super) fn read_input(input: &[u8], piece_bytes: usize, line_options: LineOpt
     read
 }
 
-impl Read for Pieces {
+impl Read for ShortReader {
     fn read(&mut self, room: &mut [u8]) -> io::Result<usize> {
         self.0.by_ref().take(self.1 as u64).read(room)
     }
 }
 
 #[cfg(test)]
-impl ReadInput {
+impl ParsedInput {
     /// Formats the messages as `LINE:MESSAGE`, separated by spaces.
     pub(super) fn shown(&self) -> String {
         let show =

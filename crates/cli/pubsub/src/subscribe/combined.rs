@@ -23,7 +23,9 @@ use tokio::time::timeout;
 use wire::cursor::{MultiCursor, Origin};
 
 use super::survey::TopicSurvey;
-use super::{EndsByTopic, Retry, StopEvents, StopReason, Subscription, TopicReader, TopicSource};
+use super::{
+    EndsByTopic, RetryState, StopEvents, StopReason, Subscription, TopicReader, TopicSource,
+};
 
 /// The long poll duration without a group. It is also the interval between warnings about unavailable partitions.
 const POLL_WAIT: Duration = Duration::from_secs(3);
@@ -43,7 +45,7 @@ pub(super) async fn run(subscription: &Subscription) -> Outcome<Option<()>> {
     let args = &subscription.args;
     let client = &subscription.client;
     let survey = Rc::new(TopicSurvey::new(client, args));
-    let mut retry = Retry::new(args.retry_for, Rc::clone(&subscription.retrying_topics));
+    let mut retry = RetryState::new(args.retry_for, Rc::clone(&subscription.retrying_topics));
     let mut stop_events = subscription.stop_events()?;
 
     let plan = tokio::select! {
@@ -107,7 +109,7 @@ pub(super) fn selection_of(ends: &EndsByTopic) -> Option<Selection> {
 async fn plan(
     subscription: &Subscription,
     survey: &TopicSurvey,
-    retry: &mut Retry,
+    retry: &mut RetryState,
 ) -> Outcome<Plan> {
     let args = &subscription.args;
     let readable = loop {
@@ -223,7 +225,7 @@ async fn has_only_recent_nodes(client: &Client) -> bool {
 /// Returns the result of a command that is stopped before its first poll.
 async fn stop_early(
     subscription: &Subscription,
-    retry: &Retry,
+    retry: &RetryState,
     is_interrupt: bool,
     end: StopReason,
 ) -> Outcome {

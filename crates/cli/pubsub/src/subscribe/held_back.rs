@@ -10,9 +10,9 @@ const NOTICE_DELAY: Duration = Duration::from_secs(5);
 /// Detects a reader that makes no progress. Holds the reader's cursor, and the time at which that cursor was first
 /// seen. The time is `None` once the stall has been reported.
 #[derive(Debug, Default)]
-pub(super) struct StalledCursor(Option<(String, Option<Instant>)>);
+pub(super) struct StallDetector(Option<(String, Option<Instant>)>);
 
-impl StalledCursor {
+impl StallDetector {
     /// Records the cursor of a response that has not reached the end offsets.
     pub(super) fn update(&mut self, cursor: &str) {
         if self.is_due(cursor) {
@@ -41,7 +41,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_cursor_that_stands_still_is_reported_once() {
-        let mut held = StalledCursor::default();
+        let mut held = StallDetector::default();
         let mut reports = Vec::new();
         for cursor in ["a", "b", "b", "b", "c"] {
             reports.push(held.is_due(cursor));

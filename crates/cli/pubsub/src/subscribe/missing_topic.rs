@@ -9,9 +9,9 @@ static AWAITING: LazyLock<String> = LazyLock::new(|| Cursor::awaiting().encode()
 
 /// Whether the topic is missing. `None` until a response has shown whether it exists.
 #[derive(Debug, Default)]
-pub(super) struct MissingTopic(Option<bool>);
+pub(super) struct MissingTopicState(Option<bool>);
 
-impl MissingTopic {
+impl MissingTopicState {
     /// Updates the state from a response's cursor. Returns a warning when the topic is first found missing.
     pub(super) fn update(&mut self, cursor: &str, topic: &str) -> Option<String> {
         self.set(cursor == *AWAITING, topic)

@@ -19,7 +19,7 @@ static HAS_REPORTED_CERTIFICATE: AtomicBool = AtomicBool::new(false);
 /// The retry state of one topic. If `--retry-for` is given, retries last for that period. Otherwise they are brief
 /// until a server has responded once, and unlimited after that.
 #[derive(Debug)]
-pub(super) struct Retry {
+pub(super) struct RetryState {
     backoff: Backoff,
     lasting: Duration,
     /// True if the full retry period already applies, even though no request may have succeeded yet.
@@ -32,7 +32,7 @@ pub(super) struct Retry {
     pub(super) last_error: Option<String>,
 }
 
-impl Retry {
+impl RetryState {
     pub(super) fn new(lasting: Option<Span>, retrying_topics: Rc<Cell<usize>>) -> Self {
         Self {
             backoff: initial_backoff(lasting),

@@ -16,7 +16,7 @@ use wire::TopicSelector;
 
 use super::SubscribeArgs;
 use super::denied::left_out;
-use super::missing_topic::MissingTopic;
+use super::missing_topic::MissingTopicState;
 use super::per_topic::{check_count, names_once};
 
 const INTERVAL: Duration = Duration::from_secs(3);
@@ -33,7 +33,7 @@ pub(super) struct TopicSurvey {
     has_group: bool,
     /// False with `--until end`, which does not wait for missing topics.
     waits_for_topics: bool,
-    named: RefCell<SortedMap<String, MissingTopic>>,
+    named: RefCell<SortedMap<String, MissingTopicState>>,
     denied: RefCell<SortedSet<String>>,
     /// False if another round is needed at once: the last one found denied topics, and did not probe all omitted ones.
     is_complete: Cell<bool>,
@@ -48,7 +48,7 @@ impl TopicSurvey {
         let texts = texts.chain(failed_topic.iter().map(|it| format!("!{it}")));
         let named = args
             .named_topics()
-            .map(|it| (it.to_string(), MissingTopic::default()));
+            .map(|it| (it.to_string(), MissingTopicState::default()));
         Self {
             client: client.clone(),
             selection: Selection::Several(Vec::from_iter(texts).join(",")),

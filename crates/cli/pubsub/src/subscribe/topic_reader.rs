@@ -20,9 +20,9 @@ use wire::cursor::Cursor;
 use super::SubscribeArgs;
 use super::combined::{is_unsupported, selection_of};
 use super::denied::{Bookmark, left_out};
-use super::held_back::StalledCursor;
-use super::missing_topic::MissingTopic;
-use super::retry::Retry;
+use super::held_back::StallDetector;
+use super::missing_topic::MissingTopicState;
+use super::retry::RetryState;
 use super::stdout::{StdoutWriter, is_reader_gone};
 use super::stop::{StopEvents, StopReason};
 use super::survey::TopicSurvey;
@@ -57,13 +57,13 @@ pub(super) struct TopicReader {
     pub is_at_end: bool,
     /// True if `--until end` stops after a snapshot: the retained MQTT messages, or the newest value of each key.
     pub ends_after_snapshot: bool,
-    pub held_back: StalledCursor,
+    pub held_back: StallDetector,
     /// The time at which a member that reads several topics received a record beyond the end offsets. Cleared when the
     /// member checks which topics the group has finished.
     pub overrun: Option<Instant>,
-    pub retry: Retry,
+    pub retry: RetryState,
     pub unavailable: UnavailableTopics,
-    pub missing_topic: MissingTopic,
+    pub missing_topic: MissingTopicState,
     /// Limits the number of large responses that all topics hold in memory.
     pub backlogs: Arc<Semaphore>,
     /// `None` unless the reader has several topics.

@@ -25,7 +25,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use self::jobs::JobAction;
 pub(super) use self::post::PostArgs;
-use self::post::Poster;
+use self::post::WebhookSender;
 use super::{StopEvents, SubscribeArgs, TopicReader};
 use crate::group_request;
 
@@ -56,7 +56,7 @@ pub(super) async fn run(
 ) -> Outcome {
     let describe = group_request(queue, Request::get, &[])?;
     let jobs_max = args.jobs.map_or(1, usize::from);
-    let poster = Poster::new(&args.webhook, jobs_max, &reader.context.client, &describe)?;
+    let poster = WebhookSender::new(&args.webhook, jobs_max, &reader.context.client, &describe)?;
     let action = poster.map(|it| JobAction::Post(Box::new(it)));
     let worker = reader.context.client.worker(reader.topic.as_str(), queue);
     let worker = worker

@@ -15,7 +15,7 @@ use user_input::hand_written;
 use user_input::invitation::{Invitation, settings_text};
 
 use super::FOLDER;
-use crate::{ServeOptions, Sources};
+use crate::{ServeOptions, SettingSources};
 
 pub(super) const SETTINGS_FILE: &str = "settings.toml";
 const ISSUED_FILE: &str = "issued.toml";
@@ -81,7 +81,7 @@ impl ServeOptions {
             stored.advertise = current.map(|it| it.to_string()).or(stored.advertise);
         }
 
-        stored.sources = Sources::of_file(path, table.keys().cloned().collect());
+        stored.sources = SettingSources::of_file(path, table.keys().cloned().collect());
         stored.cluster_dir = Some(folder.to_owned());
         self.data = Some(self.data_directory());
         self.join = self.join.filter(|_| stored.join.is_some());

@@ -75,9 +75,9 @@ mod tests {
     use tracing_subscriber::layer::SubscriberExt as _;
 
     #[derive(Clone, Default)]
-    struct Lines(Arc<Mutex<Vec<u8>>>);
+    struct CapturedLog(Arc<Mutex<Vec<u8>>>);
 
-    impl io::Write for Lines {
+    impl io::Write for CapturedLog {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             self.0.lock().unwrap().write(bytes)
         }
@@ -89,7 +89,7 @@ mod tests {
 
     #[test]
     fn untrusted_text_is_escaped_onto_one_line() {
-        let lines = Lines::default();
+        let lines = CapturedLog::default();
         let to = lines.clone();
         let layer = crate::logging::layer(move || to.clone(), false);
         let said = "no\n2026-01-01T00:00:00Z ERROR hark: forged\r\u{1b}[2J\u{9b}2J\u{202e}";

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use analysis::event::{self, Event, ReceiverDuty};
+use analysis::event::{self, DeliveryExpectation, Event};
 use futures_util::future::LocalBoxFuture;
 use hark_client::Client;
 use http_api::PollAnswer;
@@ -38,9 +38,9 @@ impl<'a> Receiver<'a> {
     pub async fn begin(run: &'a LoadRun, id: u32, nodes: &[Node], turn: usize) -> Outcome<Self> {
         let (node, client) = nodes::beginning_at(nodes, turn)?;
         let (from, duty) = if run.is_live {
-            ("latest", ReceiverDuty::New)
+            ("latest", DeliveryExpectation::New)
         } else {
-            ("earliest", ReceiverDuty::All)
+            ("earliest", DeliveryExpectation::All)
         };
         let request = receive::poll(&run.traffic.topic, Duration::ZERO).query("from", from);
         let first = client.call(&request).await?;

@@ -73,7 +73,7 @@ struct SeriesProgress {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Order {
+enum ArrivalOrder {
     /// In order, possibly after a gap.
     Forward,
     /// After a message with a higher number.
@@ -153,7 +153,7 @@ impl ReadChecker {
 
         let track = self.tracks.entry(message.series).or_default();
         let order = track.meet(message.number);
-        if order == Order::Again {
+        if order == ArrivalOrder::Again {
             track.has_duplicates = true;
         } else {
             track.places.add(message.number, record.offset);
@@ -164,11 +164,11 @@ impl ReadChecker {
         };
 
         let problem = match order {
-            Order::Forward => None,
+            ArrivalOrder::Forward => None,
             // Duplicates and reordering are allowed in a group: after a rebalance, members reread uncommitted records.
             _ if self.reading == ReaderKind::Group => None,
-            Order::Late => Some(Problem::Reordered),
-            Order::Again => Some(Problem::Duplicated),
+            ArrivalOrder::Late => Some(Problem::Reordered),
+            ArrivalOrder::Again => Some(Problem::Duplicated),
         };
         if let Some(problem) = problem {
             findings.note(problem, place, self.reading);
@@ -252,7 +252,7 @@ impl ReadChecker {
 }
 
 impl OriginLogOrder {
-    fn judge(&mut self, message: &Message, log: u32, order: Order) -> Order {
+    fn judge(&mut self, message: &Message, log: u32, order: ArrivalOrder) -> ArrivalOrder {
         let series = Series {
             partition: log,
             ..message.series
@@ -261,7 +261,7 @@ impl OriginLogOrder {
         let is_later = message.number >= *last;
         *last = message.number.max(*last);
         match order {
-            Order::Late if is_later => Order::Forward,
+            ArrivalOrder::Late if is_later => ArrivalOrder::Forward,
             order => order,
         }
     }
@@ -277,17 +277,17 @@ impl OffsetDigest {
 }
 
 impl SeriesProgress {
-    fn meet(&mut self, number: u64) -> Order {
+    fn meet(&mut self, number: u64) -> ArrivalOrder {
         if number >= self.next {
             if number > self.next {
                 self.gaps.insert(self.next, number);
             }
             self.next = number + 1;
-            return Order::Forward;
+            return ArrivalOrder::Forward;
         }
         let gap = self.gaps.range(..=number).next_back();
         let Some((&first, &end)) = gap.filter(|(_, end)| number < **end) else {
-            return Order::Again;
+            return ArrivalOrder::Again;
         };
         self.gaps.remove(&first);
         if first < number {
@@ -296,7 +296,7 @@ impl SeriesProgress {
         if number + 1 < end {
             self.gaps.insert(number + 1, end);
         }
-        Order::Late
+        ArrivalOrder::Late
     }
 }
 

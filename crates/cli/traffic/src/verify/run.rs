@@ -11,9 +11,9 @@ use super::check::{ExpectedMessages, ReadChecker};
 use super::findings::Findings;
 use super::outages::{OUTAGE_MIN, Outage, Outages, millis};
 use super::queue::QueueCounts;
-use crate::Traffic;
+use crate::TrafficSettings;
 use crate::histogram::LatencyHistogram;
-use crate::log::Log;
+use crate::log::EventLog;
 use crate::message::Series;
 use crate::nodes::Node;
 
@@ -21,9 +21,9 @@ const REMARKS_MAX: usize = 10;
 
 #[derive(Debug)]
 pub struct Run {
-    pub traffic: Traffic,
+    pub traffic: TrafficSettings,
     pub is_gossiped: bool,
-    pub log: RefCell<Log>,
+    pub log: RefCell<EventLog>,
     /// Number of receivers logged so far, which is also the next receiver id.
     pub receivers: Cell<u32>,
     pub state: RefCell<State>,

@@ -5,7 +5,7 @@ use clap::parser::ValueSource;
 
 /// The source of a setting, in ascending precedence.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Origin {
+pub(super) enum SettingOrigin {
     #[default]
     File,
     Environment,
@@ -13,13 +13,13 @@ pub(super) enum Origin {
 }
 
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Origins {
-    pub(super) user: Origin,
-    pub(super) password_file: Origin,
-    pub(super) token_file: Origin,
-    pub(super) client_cert: Origin,
+pub struct SettingOrigins {
+    pub(super) user: SettingOrigin,
+    pub(super) password_file: SettingOrigin,
+    pub(super) token_file: SettingOrigin,
+    pub(super) client_cert: SettingOrigin,
     /// The origin of the list of servers, whose URLs may contain a login.
-    pub(super) server: Origin,
+    pub(super) server: SettingOrigin,
 }
 
 /// A login method. If two methods come from the same origin, the later variant takes precedence.
@@ -30,14 +30,14 @@ pub(super) enum Method {
     TokenFile,
 }
 
-impl Origins {
+impl SettingOrigins {
     /// Determines the origin of each login option from the parsed arguments. An option that is absent from `matches`
     /// can only come from the settings file.
     pub fn of(matches: &ArgMatches) -> Self {
         let origin = |id| match matches.value_source(id) {
-            None => Origin::File,
-            Some(ValueSource::CommandLine) => Origin::CommandLine,
-            Some(_) => Origin::Environment,
+            None => SettingOrigin::File,
+            Some(ValueSource::CommandLine) => SettingOrigin::CommandLine,
+            Some(_) => SettingOrigin::Environment,
         };
         Self {
             user: origin("user"),

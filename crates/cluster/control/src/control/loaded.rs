@@ -10,10 +10,10 @@ use tasks::LogRateLimiter;
 use tokio::sync::watch;
 
 use super::{
-    AppliedViews, Control, ControlOptions, DuplicateChecks, Inner, LeaderGate, LogStore, Scope,
-    StateMachine, Writer, draw,
+    AppliedChannels, Control, ControlOptions, DuplicateChecks, Inner, LeaderGate, LogStore,
+    RuntimeScope, StateMachine, Writer, draw,
 };
-use crate::lost_history::HistoryCheck;
+use crate::lost_history::LostHistoryCheck;
 use crate::{
     Change, ControlDeps, Entropy, Identity, Key, Member, OpenError, SavedState, Store, StoreError,
     Timings,
@@ -27,8 +27,8 @@ pub struct LoadedControl {
     log: LogStore,
     machine: StateMachine,
     store: Weak<dyn Store>,
-    scope: Scope,
-    views: AppliedViews,
+    scope: RuntimeScope,
+    views: AppliedChannels,
     writer: Writer,
 }
 
@@ -47,13 +47,13 @@ impl Control {
         options: ControlOptions,
         entropy: &dyn Entropy,
     ) -> Result<LoadedControl, OpenError> {
-        let scope = Scope::new(u64::from_be_bytes(draw(entropy)));
+        let scope = RuntimeScope::new(u64::from_be_bytes(draw(entropy)));
         let saved = options.store.load().await?;
         let store = Arc::downgrade(&options.store);
         let writer = Writer::start(options.store, &scope);
         let identity = read_identity(&saved, entropy, &writer).await?;
 
-        let views = AppliedViews::default();
+        let views = AppliedChannels::default();
         let boot = catalog::new_boot_id(draw(entropy), options.encryption);
         let boot = catalog::with_topic_memory(boot, options.topic_memory);
         let log = LogStore::new(&saved, writer.clone())?;
@@ -95,7 +95,7 @@ impl LoadedControl {
             engine: OnceLock::new(),
             snapshot_receiver: Mutex::default(),
             duplicates: DuplicateChecks::default(),
-            history: HistoryCheck::default(),
+            history: LostHistoryCheck::default(),
             edge_refusal_log: LogRateLimiter::default(),
             transfer_seen: Mutex::default(),
             leader_contact: Mutex::new(tokio::time::Instant::now()),

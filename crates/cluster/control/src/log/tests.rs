@@ -7,16 +7,16 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::type_config::TypeConfigExt;
 
 use super::*;
-use crate::runtime::Scope;
-use crate::state_machine::{AppliedViews, StateMachine};
+use crate::runtime::RuntimeScope;
+use crate::state_machine::{AppliedChannels, StateMachine};
 use crate::testing::MemoryDisk;
 use crate::{SqliteStore, Store};
 
 async fn build(store: Arc<dyn Store>) -> (LogStore, StateMachine) {
     let saved = store.load().await.unwrap();
-    let writer = Writer::start(store, &Scope::new(1));
+    let writer = Writer::start(store, &RuntimeScope::new(1));
     let log = LogStore::new(&saved, writer).unwrap();
-    let machine = StateMachine::new(&saved, AppliedViews::default(), log.clone()).unwrap();
+    let machine = StateMachine::new(&saved, AppliedChannels::default(), log.clone()).unwrap();
     (log, machine)
 }
 

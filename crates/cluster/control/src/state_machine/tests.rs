@@ -7,7 +7,7 @@ use sorted::SortedMap;
 
 use super::*;
 use crate::raft_types::{LeaderId, StoredMembership};
-use crate::runtime::Scope;
+use crate::runtime::RuntimeScope;
 use crate::testing::MemoryDisk;
 
 fn snapshot_at(index: u64) -> Snapshot {
@@ -27,7 +27,7 @@ fn snapshot_at(index: u64) -> Snapshot {
 async fn an_older_snapshot_never_takes_the_place_of_a_newer_one() {
     let disk = MemoryDisk::new();
     disk.set_sync_time(Duration::from_millis(10));
-    let writer = Writer::start(disk.open(), &Scope::new(1));
+    let writer = Writer::start(disk.open(), &RuntimeScope::new(1));
     let current = CurrentSnapshot::default();
     let (newer, older) = tokio::join!(
         save(snapshot_at(9), &current, &writer),
@@ -44,7 +44,7 @@ async fn an_older_snapshot_never_takes_the_place_of_a_newer_one() {
 #[tokio::test]
 async fn a_catalog_that_uses_later_features_is_refused() {
     let disk = MemoryDisk::new();
-    let writer = Writer::start(disk.open(), &Scope::new(1));
+    let writer = Writer::start(disk.open(), &RuntimeScope::new(1));
     let raise = |version| Command::RaiseVersion { version };
     let open = |version| {
         let mut catalog = Catalog::default();
@@ -61,7 +61,7 @@ async fn a_catalog_that_uses_later_features_is_refused() {
             ..SavedState::default()
         };
         let log = LogStore::new(&saved, writer.clone()).unwrap();
-        StateMachine::new(&saved, AppliedViews::default(), log)
+        StateMachine::new(&saved, AppliedChannels::default(), log)
     };
     assert_eq!(open(NEWEST_VERSION + 1).err(), Some(StoreError::Newer));
     let mut machine = open(0).unwrap();

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 /// Freezes and resumes futures, like `SIGSTOP` and `SIGCONT`. Time keeps passing, so timers fire late. Clones share the
 /// switch.
 #[derive(Debug, Clone, Default)]
-pub struct Pause(Arc<Mutex<State>>);
+pub struct PauseSwitch(Arc<Mutex<State>>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -19,7 +19,7 @@ struct State {
     waiting: Vec<Waker>,
 }
 
-impl Pause {
+impl PauseSwitch {
     pub fn begin(&self) {
         self.0.lock().is_on = true;
     }
@@ -72,7 +72,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_paused_future_resumes_and_sees_the_elapsed_time() {
-        let pause = Pause::default();
+        let pause = PauseSwitch::default();
         let begun = tokio::time::Instant::now();
         let task = tokio::spawn(pause.clone().hold(async move {
             tokio::time::sleep(Duration::from_secs(1)).await;

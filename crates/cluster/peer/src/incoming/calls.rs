@@ -10,7 +10,7 @@ use tokio::task::{AbortHandle, Id, JoinError, JoinSet};
 
 /// The running handlers. Each is its own task, so that a slow call does not block the rest.
 #[derive(Debug, Default)]
-pub(super) struct Calls {
+pub(super) struct RunningCalls {
     tasks: JoinSet<()>,
     running: SortedMap<u64, AbortHandle>,
     numbers: HashMap<Id, u64>,
@@ -23,7 +23,7 @@ pub(super) enum CallPermit {
     Duplicate,
 }
 
-impl Calls {
+impl RunningCalls {
     pub(super) fn is_empty(&self) -> bool {
         self.running.is_empty()
     }

@@ -10,13 +10,13 @@ use tokio::sync::Semaphore;
 use tokio::task::{Id, JoinError};
 use tokio::time::{Instant, interval, sleep_until, timeout};
 
-use super::calls::{CallPermit, Calls};
+use super::calls::{CallPermit, RunningCalls};
 use super::{Server, stopping};
-use crate::activity::Activity;
+use crate::activity::ConnectionActivity;
 use crate::error::Rejection;
 use crate::handshake::Session;
 use crate::link_meter::Direction;
-use crate::outbox::{FrameOrder, Outbox, Writer};
+use crate::outbox::{FrameOrder, Outbox, WriterHandle};
 use crate::protocol::{Frame, FrameError, Role};
 use crate::reader::{self, BudgetPermits, ReadError, ReadLimits, ReceivedFrame};
 use crate::transport::Transport;
@@ -29,7 +29,7 @@ pub(crate) struct Connection<'a> {
     /// The period of silence after which the caller is considered dead.
     silence_max: Duration,
     outbox: Outbox,
-    calls: Calls,
+    calls: RunningCalls,
     /// The next time to check whether the connection has drained. Set once shutdown begins.
     closing: Option<Instant>,
 }
@@ -59,7 +59,7 @@ impl<'a> Connection<'a> {
         session: Session,
         transport: Transport,
     ) -> String {
-        let activity = Activity::new(server.shared.link_meter(session.they.id));
+        let activity = ConnectionActivity::new(server.shared.link_meter(session.they.id));
         let (outbox, receiver) = Outbox::new();
         let (read, write) = transport.stream.into_halves();
         let silence = server.shared.timings.silence;
@@ -85,7 +85,7 @@ impl<'a> Connection<'a> {
             },
             lane: session.lane,
             outbox,
-            calls: Calls::default(),
+            calls: RunningCalls::default(),
             closing: None,
         };
         let end = connection.run(frames, &activity, &mut writer).await;
@@ -100,8 +100,8 @@ impl<'a> Connection<'a> {
     async fn run(
         mut self,
         frames: impl futures_util::Stream<Item = Result<ReceivedFrame, ReadError>>,
-        activity: &Activity,
-        writer: &mut Writer,
+        activity: &ConnectionActivity,
+        writer: &mut WriterHandle,
     ) -> String {
         let mut frames = std::pin::pin!(frames);
         let mut closing = self.server.closing.clone();
@@ -141,7 +141,7 @@ impl<'a> Connection<'a> {
         }
     }
 
-    fn on_frame(&mut self, received: ReceivedFrame, activity: &Activity) -> LoopResult {
+    fn on_frame(&mut self, received: ReceivedFrame, activity: &ConnectionActivity) -> LoopResult {
         match received.frame {
             Frame::Request {
                 call,
@@ -192,7 +192,7 @@ impl<'a> Connection<'a> {
             Some(service) if !has_joined && !service.is_open_before_join() => {
                 self.not_taken(call, "only a node that has joined may ask this");
             }
-            // The caller's claimed identity can be trusted here, because `Admission` rejects an edge node that claims
+            // The caller's claimed identity can be trusted here, because `AdmissionPolicy` rejects an edge node that claims
             // to be a hub.
             Some(service) if self.caller.claim.is_edge() && !service.is_open_to_edge_nodes() => {
                 self.not_taken(call, "only a hub may ask this");
@@ -246,7 +246,7 @@ impl<'a> Connection<'a> {
         Ok(())
     }
 
-    fn on_tick(&self, activity: &Activity) -> LoopResult {
+    fn on_tick(&self, activity: &ConnectionActivity) -> LoopResult {
         let silence = self.silence_max + activity.link.time_for_losses();
         if activity.silence() > silence {
             return Err(format!("nothing was heard for {silence:?}"));

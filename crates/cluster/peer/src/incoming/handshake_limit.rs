@@ -16,7 +16,7 @@ use sorted::SortedMap;
 use tasks::LogRateLimiter;
 use tokio::sync::oneshot;
 
-use crate::sources::{KnownSources, Source};
+use crate::sources::{KnownSources, SourceAddress};
 
 /// Clones share one set of slots.
 #[derive(Debug, Clone, Default)]
@@ -26,7 +26,7 @@ pub(super) struct HandshakeLimiter(Arc<Mutex<PendingHandshakes>>);
 #[derive(Debug)]
 pub(super) struct HandshakeSlot {
     all: HandshakeLimiter,
-    source: Source,
+    source: SourceAddress,
     number: u64,
     evicted: oneshot::Receiver<()>,
 }
@@ -36,7 +36,7 @@ type HandshakeQueue = VecDeque<(u64, oneshot::Sender<()>)>;
 #[derive(Debug, Default)]
 struct PendingHandshakes {
     /// The pending handshakes of each source, oldest first. Dropping an entry's channel sender evicts its connection.
-    by_source: SortedMap<Source, HandshakeQueue>,
+    by_source: SortedMap<SourceAddress, HandshakeQueue>,
     count: usize,
     arrivals: u64,
     eviction_log: LogRateLimiter,
@@ -45,7 +45,11 @@ struct PendingHandshakes {
 impl HandshakeLimiter {
     /// Returns a slot for a new connection, evicting another if necessary. Returns `None` if the new connection is
     /// itself the one to evict.
-    pub(super) fn acquire(&self, source: Source, known: &KnownSources) -> Option<HandshakeSlot> {
+    pub(super) fn acquire(
+        &self,
+        source: SourceAddress,
+        known: &KnownSources,
+    ) -> Option<HandshakeSlot> {
         let (evict, evicted) = oneshot::channel();
         let number = self.0.lock().acquire(source, evict, known)?;
         Some(HandshakeSlot {
@@ -73,7 +77,7 @@ impl Drop for HandshakeSlot {
 impl PendingHandshakes {
     fn acquire(
         &mut self,
-        source: Source,
+        source: SourceAddress,
         evict: oneshot::Sender<()>,
         known: &KnownSources,
     ) -> Option<u64> {
@@ -93,7 +97,7 @@ impl PendingHandshakes {
         self.has(source, number).then_some(number)
     }
 
-    fn leave(&mut self, source: Source, number: u64) {
+    fn leave(&mut self, source: SourceAddress, number: u64) {
         let Some(queue) = self.by_source.get_mut(&source) else {
             return;
         };
@@ -107,8 +111,8 @@ impl PendingHandshakes {
 
     /// Returns the source from which to evict a connection. Prefers unknown sources to known ones, then the source with
     /// the most connections, then the source with the oldest connection.
-    fn busiest(&self, known: &KnownSources) -> Option<Source> {
-        let rank = |(source, queue): &(&Source, &HandshakeQueue)| {
+    fn busiest(&self, known: &KnownSources) -> Option<SourceAddress> {
+        let rank = |(source, queue): &(&SourceAddress, &HandshakeQueue)| {
             let oldest = queue.front().map(|(number, _)| Reverse(*number));
             (!known.has(**source), queue.len(), oldest)
         };
@@ -116,7 +120,7 @@ impl PendingHandshakes {
         busiest.map(|(source, _)| *source)
     }
 
-    fn evict(&mut self, source: Source) {
+    fn evict(&mut self, source: SourceAddress) {
         if let Some(others) = self.eviction_log.permit() {
             tracing::warn!(
                 %source,
@@ -130,7 +134,7 @@ impl PendingHandshakes {
         }
     }
 
-    fn has(&self, source: Source, number: u64) -> bool {
+    fn has(&self, source: SourceAddress, number: u64) -> bool {
         let queue = self.by_source.get(&source);
         queue.is_some_and(|queue| queue.iter().any(|(waiting, _)| *waiting == number))
     }

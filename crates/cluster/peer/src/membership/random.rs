@@ -6,9 +6,9 @@ use model::Rng;
 use rand_core::TryRng;
 
 #[derive(Debug, Clone)]
-pub(super) struct EngineRng(pub(super) Rng);
+pub(super) struct FocaRng(pub(super) Rng);
 
-impl TryRng for EngineRng {
+impl TryRng for FocaRng {
     type Error = Infallible;
 
     fn try_next_u32(&mut self) -> Result<u32, Infallible> {

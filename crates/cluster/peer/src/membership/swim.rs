@@ -41,17 +41,17 @@ use sorted::{SortedMap, SortedSet};
 pub use counters::SwimCounters;
 
 use super::codec::WireCodec;
-use super::random::EngineRng;
+use super::random::FocaRng;
 use super::view::MemberRow;
 use super::{MemberId, SwimTimings};
 use effects::Effects;
 use latency::{Latency, SentProbes};
 use local_health::LocalHealth;
-use table::Row;
-use tcp_fallback::{Reply, TransportState};
+use table::SwimMember;
+use tcp_fallback::{Reply, TcpFallbackState};
 use timers::{TimerKind, Timers};
 
-type Engine = Foca<MemberId, WireCodec, EngineRng, NoCustomBroadcast>;
+type Engine = Foca<MemberId, WireCodec, FocaRng, NoCustomBroadcast>;
 
 #[derive(Debug, Clone)]
 pub enum Input {
@@ -120,7 +120,7 @@ pub struct Swim {
     effects: Effects,
     random: Rng,
     member_list: SortedMap<NodeId, ListedNode>,
-    rows: SortedMap<NodeId, Row>,
+    rows: SortedMap<NodeId, SwimMember>,
     timers: Timers,
     health: LocalHealth,
     sent_probes: SentProbes,
@@ -150,7 +150,7 @@ struct ListedNode {
     is_awaited: bool,
     listed_at: Instant,
     link_suspected: bool,
-    transport: TransportState,
+    transport: TcpFallbackState,
     latency: Latency,
 }
 
@@ -162,7 +162,7 @@ impl Swim {
         let me = MemberId { address, ..me };
 
         let mut random = Rng::new(seed);
-        let engine = Foca::new(me, profile.config(1), EngineRng(random.fork()), WireCodec);
+        let engine = Foca::new(me, profile.config(1), FocaRng(random.fork()), WireCodec);
 
         let mut timers = Timers::default();
         timers.add(now, TimerKind::Seek);

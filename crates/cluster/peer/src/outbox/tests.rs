@@ -42,10 +42,14 @@ fn a_queued_frame_counts_its_memory_overhead() {
 }
 
 /// Starts a writer whose peer reads only when the test does.
-fn connect() -> (Outbox, Writer, DuplexStream) {
+fn connect() -> (Outbox, WriterHandle, DuplexStream) {
     let (outbox, receiver) = Outbox::new();
     let (near, far) = tokio::io::duplex(64 * 1024);
-    let writer = receiver.spawn(near, Activity::new(Arc::default()), Duration::from_secs(10));
+    let writer = receiver.spawn(
+        near,
+        ConnectionActivity::new(Arc::default()),
+        Duration::from_secs(10),
+    );
     (outbox, writer, far)
 }
 

@@ -16,12 +16,12 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, interval, sleep, sleep_until, timeout, timeout_at};
 
 use self::pending::{CallFailure, PendingCall, PendingCalls};
-use self::round_trip::RoundTrip;
-use crate::activity::Activity;
+use self::round_trip::RoundTripEstimator;
+use crate::activity::ConnectionActivity;
 use crate::error::{CallError, DeliveryState, SentFlag};
 use crate::handshake::Session;
 use crate::link_meter::Direction;
-use crate::outbox::{Outbox, RequestTicket, Writer};
+use crate::outbox::{Outbox, RequestTicket, WriterHandle};
 use crate::peers::PeerContext;
 use crate::protocol::{FRAME_HEADER_BYTES, Frame, FrameError, Role};
 use crate::reader::{self, ReadError, ReceivedFrame};
@@ -47,26 +47,26 @@ pub(crate) struct Connection {
     is_quiet: bool,
     /// A channel that closes when the [`Driver`] task ends.
     running: watch::Receiver<()>,
-    activity: Arc<Activity>,
+    activity: Arc<ConnectionActivity>,
     outbox: Outbox,
     pending: Arc<PendingCalls>,
     next_call: AtomicU64,
     call_slots: Arc<Semaphore>,
     bytes: Arc<Semaphore>,
-    round_trip: Arc<RoundTrip>,
+    round_trip: Arc<RoundTripEstimator>,
     driver: JoinHandle<()>,
 }
 
 impl Connection {
     pub(crate) fn start(shared: &PeerContext, session: Session, transport: Transport) -> Arc<Self> {
         let timings = shared.timings.clone();
-        let activity = Activity::new(shared.link_meter(session.they.id));
+        let activity = ConnectionActivity::new(shared.link_meter(session.they.id));
         let (outbox, receiver) = Outbox::new();
         let (read, write) = transport.stream.into_halves();
         let writer = receiver.spawn(write, Arc::clone(&activity), timings.silence);
 
         let pending = Arc::new(PendingCalls::default());
-        let round_trip = Arc::new(RoundTrip::default());
+        let round_trip = Arc::new(RoundTripEstimator::default());
         let keep_alive = session.keep_alive(&timings);
         let (is_running, running) = watch::channel(());
         let driver = Driver {
@@ -267,10 +267,10 @@ struct Driver {
     keep_alive: Option<Duration>,
     closes_when_idle: bool,
     _is_running: watch::Sender<()>,
-    activity: Arc<Activity>,
+    activity: Arc<ConnectionActivity>,
     outbox: Outbox,
     pending: Arc<PendingCalls>,
-    round_trip: Arc<RoundTrip>,
+    round_trip: Arc<RoundTripEstimator>,
     ping_sent: Option<Instant>,
     last_use: Instant,
     calls_seen: u64,
@@ -289,7 +289,7 @@ impl Driver {
     async fn run(
         mut self,
         frames: impl Stream<Item = Result<ReceivedFrame, ReadError>>,
-        mut writer: Writer,
+        mut writer: WriterHandle,
     ) {
         let mut frames = std::pin::pin!(frames);
         let mut ticks = interval(self.timings.ping.max(TICK_MIN));

@@ -28,10 +28,10 @@ pub(super) struct Link {
 
 struct DialAttempts {
     backoff: Backoff,
-    last: Option<Failure>,
+    last: Option<DialFailure>,
 }
 
-struct Failure {
+struct DialFailure {
     at: Instant,
     expected: Option<NodeId>,
     error: CallError,
@@ -124,7 +124,7 @@ impl Link {
             }
             Err(error) => {
                 attempts.backoff.failed();
-                attempts.last = Some(Failure {
+                attempts.last = Some(DialFailure {
                     at: Instant::now(),
                     expected,
                     error: error.clone(),

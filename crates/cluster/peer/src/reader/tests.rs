@@ -31,8 +31,8 @@ impl AsyncRead for Pieces {
     }
 }
 
-fn activity() -> Arc<Activity> {
-    Activity::new(Arc::default())
+fn activity() -> Arc<ConnectionActivity> {
+    ConnectionActivity::new(Arc::default())
 }
 
 /// Returns all frames in `bytes`, and the error that ends the stream.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::activity::Activity;
+use crate::activity::ConnectionActivity;
 use crate::link_meter::Direction;
 use crate::outbox::Outbox;
 use crate::protocol::{Frame, Rate, Role};
@@ -16,7 +16,7 @@ const MEASURED_TIME_MAX: Duration = Duration::from_secs(8);
 
 #[derive(Debug)]
 pub(crate) struct TransitMeter {
-    activity: Arc<Activity>,
+    activity: Arc<ConnectionActivity>,
     outbox: Outbox,
     role: Role,
     burst: ReadBurst,
@@ -35,7 +35,7 @@ struct ReadBurst {
 }
 
 impl TransitMeter {
-    pub(crate) fn new(activity: Arc<Activity>, outbox: Outbox, role: Role) -> Self {
+    pub(crate) fn new(activity: Arc<ConnectionActivity>, outbox: Outbox, role: Role) -> Self {
         Self {
             activity,
             outbox,

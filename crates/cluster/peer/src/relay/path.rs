@@ -41,7 +41,7 @@ struct PathUsage {
 
 /// A guard that counts as one call in flight on its path.
 #[derive(Debug)]
-pub(super) struct InFlight {
+pub(super) struct PathCallGuard {
     path: Arc<Path>,
     is_answered: bool,
 }
@@ -132,7 +132,7 @@ impl Path {
     }
 }
 
-impl InFlight {
+impl PathCallGuard {
     /// Counts a call. Also returns whether the caller must start the monitor.
     pub(super) fn new(path: Arc<Path>) -> (Self, bool) {
         let mut usage = path.usage.lock();
@@ -153,7 +153,7 @@ impl InFlight {
     }
 }
 
-impl Drop for InFlight {
+impl Drop for PathCallGuard {
     fn drop(&mut self) {
         let mut usage = self.path.usage.lock();
         usage.in_flight -= 1;

@@ -6,7 +6,7 @@ use catalog::Refusal;
 use model::{BootId, ClusterId, NodeId};
 use peer::protocol::{Message, NEWEST_VERSION, VERSION};
 use peer::{
-    Admission, CallError, DeliveryState, PeerSecurity, RejectingSide, RejectionCode, Release,
+    AdmissionPolicy, CallError, DeliveryState, PeerSecurity, RejectingSide, RejectionCode, Release,
     Service, StartError, Target,
 };
 use tokio::io::AsyncWriteExt;

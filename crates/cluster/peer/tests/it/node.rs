@@ -11,8 +11,8 @@ use futures_util::future::BoxFuture;
 use model::{BootId, ClusterId, Incarnation, NodeId, StorageId};
 use parking_lot::Mutex;
 use peer::{
-    Admission, CallError, Caller, ClusterKey, ClusterKeys, PeerOptions, PeerSecurity, PeerTimings,
-    Peers, RejectingSide, Rejection, RejectionCode, Service, Services, Target,
+    AdmissionPolicy, CallError, CallHandler, Caller, ClusterKey, ClusterKeys, PeerOptions,
+    PeerSecurity, PeerTimings, Peers, RejectingSide, Rejection, RejectionCode, Service, Target,
 };
 use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
@@ -65,9 +65,9 @@ impl Node {
             timings,
             ..PeerOptions::new(security, 1)
         };
-        let peers = Peers::new(options, Arc::clone(&identity) as Arc<dyn Admission>);
+        let peers = Peers::new(options, Arc::clone(&identity) as Arc<dyn AdmissionPolicy>);
         let service = Arc::new(TestService::default());
-        let address = peers.serve(listener, Arc::clone(&service) as Arc<dyn Services>);
+        let address = peers.serve(listener, Arc::clone(&service) as Arc<dyn CallHandler>);
         Self {
             peers,
             identity,
@@ -201,7 +201,7 @@ impl Identity {
     }
 }
 
-impl Admission for Identity {
+impl AdmissionPolicy for Identity {
     fn claim(&self) -> PeerIdentity {
         self.claim.lock().clone()
     }
@@ -246,7 +246,7 @@ impl TestService {
     }
 }
 
-impl Services for TestService {
+impl CallHandler for TestService {
     fn handle(&self, from: Caller, _: Service, body: Bytes) -> BoxFuture<'_, Bytes> {
         self.seen.fetch_add(1, Ordering::SeqCst);
         async move {

@@ -2,9 +2,9 @@
 
 use quota::BudgetUsage;
 
-use super::page::Page;
+use super::page::MetricsPage;
 
-pub(super) fn write(page: &mut Page, budgets: &[BudgetUsage]) {
+pub(super) fn write(page: &mut MetricsPage, budgets: &[BudgetUsage]) {
     page.gauge(
         "budget_used_ratio",
         "The part of a shared budget that is in use",

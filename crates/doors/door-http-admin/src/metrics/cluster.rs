@@ -5,7 +5,7 @@ use std::time::Duration;
 use broker::environment::{ClusterOverview, Liveness};
 use broker::{ClusterMonitor, NodeHealth, StoreCondition};
 
-use super::page::Page;
+use super::page::MetricsPage;
 
 /// Maximum cluster size in which each node exports the disk metrics of all nodes.
 const NODES_SHOWN_MAX: usize = 32;
@@ -35,7 +35,7 @@ const DISK_METRICS: [(&str, &str, Extractor); 4] = [
     ),
 ];
 
-pub(super) fn write(page: &mut Page, monitor: &ClusterMonitor) {
+pub(super) fn write(page: &mut MetricsPage, monitor: &ClusterMonitor) {
     let overview = monitor.overview();
     let help = "Nodes of the cluster, as this one sees them";
     page.gauge("cluster_nodes", help);
@@ -70,7 +70,7 @@ pub(super) fn write(page: &mut Page, monitor: &ClusterMonitor) {
         .value(if millis < 0 { -ahead } else { ahead });
 }
 
-fn disks(page: &mut Page, monitor: &ClusterMonitor, overview: &ClusterOverview) {
+fn disks(page: &mut MetricsPage, monitor: &ClusterMonitor, overview: &ClusterOverview) {
     // In a large cluster each node exports only its own disk metrics, to limit the number of series. Edge nodes are the
     // exception: they are often offline and rarely scraped, so the other nodes always export their disk metrics.
     let is_small = overview
@@ -95,7 +95,7 @@ fn disks(page: &mut Page, monitor: &ClusterMonitor, overview: &ClusterOverview) 
     }
 }
 
-fn edges(page: &mut Page, monitor: &ClusterMonitor, overview: &ClusterOverview) {
+fn edges(page: &mut MetricsPage, monitor: &ClusterMonitor, overview: &ClusterOverview) {
     let edges = overview.nodes.iter().filter(|it| it.registered.is_edge());
     let reports = Vec::from_iter(edges.filter_map(|it| Some((it.id, monitor.edge_report(it.id)?))));
     page.gauge(

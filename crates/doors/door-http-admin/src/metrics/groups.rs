@@ -12,7 +12,7 @@ use sorted::SortedMap;
 use tokio::time::timeout;
 
 use super::SERIES_MAX;
-use super::page::Page;
+use super::page::MetricsPage;
 use super::queues::QueueSnapshot;
 
 /// Timeout for fetching end offsets from other nodes. After a timeout, consumer groups report their previous values,
@@ -59,14 +59,14 @@ impl GroupMetricsCache {
         *self.lags.lock() = LagSnapshot::of(&groups);
     }
 
-    pub(super) fn write(&self, page: &mut Page, now: Timestamp) {
+    pub(super) fn write(&self, page: &mut MetricsPage, now: Timestamp) {
         self.lags.lock().write(page);
         self.queues.lock().write(page, now);
     }
 }
 
 impl LagSnapshot {
-    fn write(&self, page: &mut Page) {
+    fn write(&self, page: &mut MetricsPage) {
         let help =
             "Messages that a group has not finished, of the groups that this node coordinates";
         page.gauge("group_lag", help);

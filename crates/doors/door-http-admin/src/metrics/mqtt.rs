@@ -2,9 +2,9 @@
 
 use broker::MqttStats;
 
-use super::page::Page;
+use super::page::MetricsPage;
 
-pub(super) fn write(page: &mut Page, stats: &MqttStats) {
+pub(super) fn write(page: &mut MetricsPage, stats: &MqttStats) {
     page.gauge(
         "mqtt_connections",
         "MQTT clients that are connected to this node",
@@ -60,7 +60,7 @@ pub(super) fn write(page: &mut Page, stats: &MqttStats) {
     write_activity(page, stats);
 }
 
-fn write_activity(page: &mut Page, stats: &MqttStats) {
+fn write_activity(page: &mut MetricsPage, stats: &MqttStats) {
     page.counter("mqtt_connects", "MQTT connections that were accepted")
         .value(stats.activity.connects);
     page.counter("mqtt_disconnects", "MQTT connections that have ended");

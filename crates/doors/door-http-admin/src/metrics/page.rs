@@ -7,7 +7,7 @@ use broker::{Client, Resource};
 
 /// A page of metrics. Every name gets the prefix `hark_`.
 #[derive(Debug, Default)]
-pub(super) struct Page {
+pub(super) struct MetricsPage {
     text: String,
     is_open_metrics: bool,
     name: String,
@@ -15,7 +15,7 @@ pub(super) struct Page {
     reader: Option<Client>,
 }
 
-impl Page {
+impl MetricsPage {
     pub(super) fn new(is_open_metrics: bool) -> Self {
         Self {
             is_open_metrics,
@@ -90,7 +90,7 @@ mod tests {
     #[test]
     fn counter_metadata_has_the_total_suffix_except_in_open_metrics() {
         for (is_open_metrics, a, end) in [(false, "a_total", ""), (true, "a", "# EOF\n")] {
-            let mut page = Page::new(is_open_metrics);
+            let mut page = MetricsPage::new(is_open_metrics);
             page.counter("a", "Some");
             page.labelled(&[("x", &"\"\\\n"), ("y", &7)], 1);
             page.gauge("b", "Size").value(2.0);

@@ -4,7 +4,7 @@ use broker::{GroupDescription, QueueDescription};
 use model::Timestamp;
 
 use super::SERIES_MAX;
-use super::page::Page;
+use super::page::MetricsPage;
 
 /// The name, help text and value of a metric that has one series for each queue.
 type Metric = (&'static str, &'static str, fn(&QueueDescription) -> u64);
@@ -91,7 +91,7 @@ impl QueueSnapshot {
         Self { rows, left_out }
     }
 
-    pub(super) fn write(&self, page: &mut Page, now: Timestamp) {
+    pub(super) fn write(&self, page: &mut MetricsPage, now: Timestamp) {
         let help = "Messages of a queue that are neither leased, acknowledged nor failed";
         self.series(page.gauge("queue_backlog", help), |it| it.backlog);
         let help =
@@ -109,7 +109,7 @@ impl QueueSnapshot {
         page.gauge("queues_left_out", help).value(self.left_out);
     }
 
-    fn open_messages(&self, page: &mut Page) {
+    fn open_messages(&self, page: &mut MetricsPage) {
         let help = "Messages that a queue has read from its topic and still tracks";
         page.gauge("queue_open_messages", help);
         for Row { name, queue, .. } in &self.rows {
@@ -127,7 +127,7 @@ impl QueueSnapshot {
     }
 
     /// Adds the samples of the current metric. An unknown value has no sample.
-    fn series(&self, page: &mut Page, value: impl Fn(&Row) -> Option<u64>) {
+    fn series(&self, page: &mut MetricsPage, value: impl Fn(&Row) -> Option<u64>) {
         for row in &self.rows {
             if let Some(value) = value(row) {
                 page.labelled(&[("queue", &row.name)], value);

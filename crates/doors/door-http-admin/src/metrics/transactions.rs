@@ -7,14 +7,14 @@ use std::time::Duration;
 use broker::{Client, Operation, Resource, TransactionStats};
 use sorted::Order as _;
 
-use super::page::Page;
+use super::page::MetricsPage;
 
 /// The minimum age at which a transaction gets a series of its own, labelled with its id. Younger transactions come and
 /// go between scrapes, and would keep creating new series.
 const NAMED_AGE_MIN: Duration = Duration::from_secs(2);
 const NAMED_MAX: usize = 20;
 
-pub(super) fn write(page: &mut Page, stats: &TransactionStats, reader: &Client) {
+pub(super) fn write(page: &mut MetricsPage, stats: &TransactionStats, reader: &Client) {
     let now = reader.now();
     let mut unfinished = Vec::from_iter(
         stats

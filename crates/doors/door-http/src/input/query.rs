@@ -34,35 +34,35 @@ fn query_refusal(rejection: QueryRejection) -> HttpError {
 }
 
 #[derive(Debug)]
-pub struct Topic(pub TopicName);
+pub struct TopicParam(pub TopicName);
 
-impl<S: Send + Sync> FromRequestParts<S> for Topic {
+impl<S: Send + Sync> FromRequestParts<S> for TopicParam {
     type Rejection = HttpError;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, HttpError> {
-        let Param(name) = Param::from_request_parts(parts, state).await?;
+        let PathParam(name) = PathParam::from_request_parts(parts, state).await?;
         topic_name(&name).map(Self)
     }
 }
 
 /// The path parameter of a route that reads one topic or several.
 #[derive(Debug)]
-pub(crate) struct Topics(pub(crate) TopicSelection);
+pub(crate) struct TopicsParam(pub(crate) TopicSelection);
 
-impl<S: Send + Sync> FromRequestParts<S> for Topics {
+impl<S: Send + Sync> FromRequestParts<S> for TopicsParam {
     type Rejection = HttpError;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, HttpError> {
-        let Param(text) = Param::from_request_parts(parts, state).await?;
+        let PathParam(text) = PathParam::from_request_parts(parts, state).await?;
         Ok(Self(TopicSelection::parse([text.as_str()])?))
     }
 }
 
 /// The route's only path parameter, percent-decoded.
 #[derive(Debug)]
-pub struct Param(pub String);
+pub struct PathParam(pub String);
 
-impl<S: Send + Sync> FromRequestParts<S> for Param {
+impl<S: Send + Sync> FromRequestParts<S> for PathParam {
     type Rejection = HttpError;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, HttpError> {

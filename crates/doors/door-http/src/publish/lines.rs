@@ -2,7 +2,7 @@
 
 use broker::{DelayedMessage, has_id, set_id};
 use bytes::{Bytes, BytesMut};
-use files::text::LineEnds;
+use files::text::LineEndConverter;
 use http_api::{PublishLine, with_whole_number};
 use listener::BlockBuffer;
 use memchr::{memchr, memchr_iter, memrchr};
@@ -22,7 +22,7 @@ pub(crate) struct LineBuffer {
     whole: BytesMut,
     /// The last line, while its newline has not arrived.
     unfinished: BlockBuffer,
-    line_ends: LineEnds,
+    line_ends: LineEndConverter,
 }
 
 impl LineBuffer {

@@ -20,7 +20,7 @@ pub(crate) enum Message {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Content {
+enum MessageKind {
     Text,
     Binary,
     Dropped,
@@ -30,7 +30,7 @@ enum Content {
 pub(crate) struct Decoder {
     message_bytes_max: usize,
     frame: Option<Frame>,
-    message: Option<(Content, BlockBuffer)>,
+    message: Option<(MessageKind, BlockBuffer)>,
 }
 
 impl Decoder {
@@ -49,7 +49,7 @@ impl Decoder {
     /// Frees the partly received message, and discards the rest of it as it arrives.
     pub(crate) fn drop_message(&mut self) {
         if let Some(message) = &mut self.message {
-            *message = (Content::Dropped, BlockBuffer::default());
+            *message = (MessageKind::Dropped, BlockBuffer::default());
         }
     }
 
@@ -132,7 +132,7 @@ impl Decoder {
         let begin = || (content(frame.opcode), BlockBuffer::default());
         let (content, text) = self.message.get_or_insert_with(begin);
         let mut mask = frame.mask;
-        if *content != Content::Dropped {
+        if *content != MessageKind::Dropped {
             text.push(input.get(..here).unwrap_or_default(), |part| {
                 unmask(part, mask);
                 mask.rotate_left(part.len() % 4);
@@ -150,19 +150,19 @@ impl Decoder {
     }
 }
 
-fn content(opcode: u8) -> Content {
+fn content(opcode: u8) -> MessageKind {
     match opcode {
-        TEXT => Content::Text,
-        _ => Content::Binary,
+        TEXT => MessageKind::Text,
+        _ => MessageKind::Binary,
     }
 }
 
-fn data(content: Content, payload: Bytes) -> Result<Message, FrameError> {
+fn data(content: MessageKind, payload: Bytes) -> Result<Message, FrameError> {
     match content {
-        Content::Text if std::str::from_utf8(&payload).is_err() => Err(FrameError::NotUtf8),
-        Content::Text => Ok(Message::Text(payload)),
-        Content::Binary => Ok(Message::Binary),
-        Content::Dropped => Ok(Message::Dropped),
+        MessageKind::Text if std::str::from_utf8(&payload).is_err() => Err(FrameError::NotUtf8),
+        MessageKind::Text => Ok(Message::Text(payload)),
+        MessageKind::Binary => Ok(Message::Binary),
+        MessageKind::Dropped => Ok(Message::Dropped),
     }
 }
 

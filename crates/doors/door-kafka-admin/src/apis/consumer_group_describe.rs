@@ -20,7 +20,7 @@ use kafka_protocol::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, GroupId, TopicName,
 };
 use model::{PartitionId, TopicId};
-use tasks::Concurrently as _;
+use tasks::ConcurrentStreamExt as _;
 
 const RESTARTING_EPOCH: i32 = -2;
 

@@ -6,7 +6,7 @@ use futures_util::{StreamExt as _, stream};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse, GroupId};
-use tasks::Concurrently as _;
+use tasks::ConcurrentStreamExt as _;
 
 pub(super) async fn handle(cx: &Context, request: DeleteGroupsRequest) -> DeleteGroupsResponse {
     let groups = stream::iter(distinct(request.groups_names, |id| id));

@@ -20,7 +20,7 @@ use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 use kafka_protocol::protocol::StrBytes;
 
 use crate::configs::{
-    Entry, RESOURCE_BYTES, ResourceKind, Source, check_broker_name, group, node, topic,
+    ConfigEntry, ConfigSource, RESOURCE_BYTES, ResourceKind, check_broker_name, group, node, topic,
 };
 use crate::items::ItemSequence;
 
@@ -66,7 +66,7 @@ pub(super) async fn handle(
         let (code, message) = status(&found);
 
         let keys = resource.configuration_keys.unwrap_or_default();
-        let is_asked = |entry: &Entry| {
+        let is_asked = |entry: &ConfigEntry| {
             keys.is_empty() || keys.iter().any(|key| key.as_str() == entry.value.name)
         };
         let asked = found.unwrap_or_default().into_iter().filter(is_asked);
@@ -88,7 +88,7 @@ fn entries(
     cx: &Context,
     resource: &DescribeConfigsResource,
     refreshed: &Result<(), TopicError>,
-) -> Result<Vec<Entry>, KafkaError> {
+) -> Result<Vec<ConfigEntry>, KafkaError> {
     let client = cx.client();
     let name = &resource.resource_name;
     let kind = ResourceKind::parse(resource.resource_type)?;
@@ -118,8 +118,11 @@ fn configured(
     }
 }
 
-fn row(entry: Entry, request: &DescribeConfigsRequest) -> DescribeConfigsResourceResult {
-    let is_own = matches!(entry.value.source, Source::Topic | Source::Group) || entry.is_read_only;
+fn row(entry: ConfigEntry, request: &DescribeConfigsRequest) -> DescribeConfigsResourceResult {
+    let is_own = matches!(
+        entry.value.source,
+        ConfigSource::Topic | ConfigSource::Group
+    ) || entry.is_read_only;
     let own = Some(&entry.value).filter(|_| is_own);
     let synonyms = own
         .into_iter()

@@ -15,7 +15,7 @@ use groups::{Description, MemberDescription, StateName};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::describe_groups_response::{DescribedGroup, DescribedGroupMember};
 use kafka_protocol::messages::{DescribeGroupsRequest, DescribeGroupsResponse, GroupId};
-use tasks::Concurrently as _;
+use tasks::ConcurrentStreamExt as _;
 
 const FIRST_VERSION_WITH_GROUP_NOT_FOUND: i16 = 6;
 

@@ -22,7 +22,7 @@ use kafka_protocol::messages::describe_share_group_offsets_response::{
     DescribeShareGroupOffsetsResponseTopic as TopicRow,
 };
 use kafka_protocol::messages::{DescribeShareGroupOffsetsResponse, GroupId, TopicName};
-use tasks::Concurrently as _;
+use tasks::ConcurrentStreamExt as _;
 
 const UNKNOWN: i64 = -1;
 

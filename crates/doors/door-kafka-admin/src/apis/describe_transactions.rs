@@ -16,7 +16,7 @@ use kafka_protocol::messages::{
 };
 use kafka_protocol::protocol::StrBytes;
 use model::Timestamp;
-use tasks::Concurrently as _;
+use tasks::ConcurrentStreamExt as _;
 
 pub(super) async fn handle(
     cx: &Context,

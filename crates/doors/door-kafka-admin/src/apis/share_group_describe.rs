@@ -15,7 +15,7 @@ use kafka_protocol::messages::share_group_describe_response::{
 };
 use kafka_protocol::messages::{GroupId, ShareGroupDescribeRequest, ShareGroupDescribeResponse};
 use parking_lot::Mutex;
-use tasks::Concurrently as _;
+use tasks::ConcurrentStreamExt as _;
 
 const ASSIGNOR: &str = "simple";
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use broker::{
-    ChangeMode, ClassicError, GroupError, Operation, Resource, ShareGroupConfigChange,
+    ChangeMode, ClassicGroupError, GroupError, Operation, Resource, ShareGroupConfigChange,
     ShareSettings, ShareStart,
 };
 use door_kafka::convert::topic_name;
@@ -17,7 +17,7 @@ use model::limits::{LEASE_MAX, LEASE_MIN, SESSION_TIMEOUT_MAX, SESSION_TIMEOUT_M
 
 use super::ValueType::{self, Boolean, Int, OneOf, Text};
 use super::topic::SettingChange;
-use super::{Entry, Source, SourcedValue};
+use super::{ConfigEntry, ConfigSource, SourcedValue};
 
 const CONSUMER_INTERVAL: &str = "consumer.heartbeat.interval.ms";
 const CONSUMER_SESSION: &str = "consumer.session.timeout.ms";
@@ -78,7 +78,7 @@ struct GroupChange {
 }
 
 /// Lists all settings of a group, sorted by name.
-pub(crate) async fn entries(cx: &Context, group: &str) -> Result<Vec<Entry>, KafkaError> {
+pub(crate) async fn entries(cx: &Context, group: &str) -> Result<Vec<ConfigEntry>, KafkaError> {
     let settings = cx.client().share_settings(group).await.map_err(refusal)?;
     let mut timings = Vec::new();
     // A group with non-default share settings is a queue, and a queue has no consumer group timings to look up.
@@ -159,16 +159,16 @@ fn name_of(group: &str) -> Result<GroupName, KafkaError> {
     group.parse().map_err(|_| refusal(GroupError::InvalidName))
 }
 
-fn timing_refusal(error: ClassicError) -> KafkaError {
+fn timing_refusal(error: ClassicGroupError) -> KafkaError {
     match error {
-        ClassicError::Failed(error) => refusal(error),
-        ClassicError::Refused(groups::Error::InconsistentProtocol) => {
+        ClassicGroupError::Failed(error) => refusal(error),
+        ClassicGroupError::Refused(groups::Error::InconsistentProtocol) => {
             invalid("the group is a queue, which has only the settings of share groups".into())
         }
-        ClassicError::Refused(error @ groups::Error::NotPersisted) => {
+        ClassicGroupError::Refused(error @ groups::Error::NotPersisted) => {
             KafkaError::new(ResponseError::LeaderNotAvailable, error)
         }
-        ClassicError::Refused(error) => KafkaError::new(ResponseError::PolicyViolation, error),
+        ClassicGroupError::Refused(error) => KafkaError::new(ResponseError::PolicyViolation, error),
     }
 }
 
@@ -178,7 +178,7 @@ fn entry(
     setting: &Setting,
     ShareSettings { queue, sharing }: &ShareSettings,
     timings: &[(TimingSetting, Duration)],
-) -> Entry {
+) -> ConfigEntry {
     let timing = timings
         .iter()
         .find(|(it, _)| Some(*it) == timing_of(setting));
@@ -202,18 +202,18 @@ fn entry(
         text,
         source,
     };
-    Entry {
+    ConfigEntry {
         value: sourced(
             text.into(),
             if is_own {
-                Source::Group
+                ConfigSource::Group
             } else {
-                Source::Default
+                ConfigSource::Default
             },
         ),
         inherited: Some(sourced(
             StrBytes::from_static_str(setting.default),
-            Source::Default,
+            ConfigSource::Default,
         )),
         kind: setting.kind,
         is_read_only: false,
@@ -382,7 +382,10 @@ mod tests {
         let new = ShareSettings::default();
         for setting in SETTINGS {
             apply(&mut change, setting, None).unwrap();
-            assert_eq!(entry(setting, &new, &[]).value.source, Source::Default);
+            assert_eq!(
+                entry(setting, &new, &[]).value.source,
+                ConfigSource::Default
+            );
         }
         for (name, timing) in TIMINGS {
             let listed = SETTINGS.iter().find(|it| it.name == name).unwrap().default;

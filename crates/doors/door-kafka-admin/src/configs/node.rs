@@ -7,7 +7,7 @@ use model::limits::{FETCH_BYTES_MAX, SESSION_TIMEOUT_MAX, SESSION_TIMEOUT_MIN};
 
 use super::table::SETTINGS;
 use super::topic::default_of;
-use super::{Entry, Source, SourcedValue, ValueType};
+use super::{ConfigEntry, ConfigSource, SourcedValue, ValueType};
 use crate::apis::describe_log_dirs::DIRECTORY;
 
 /// The Kafka release whose administration APIs the door implements. kafka-ui enables its features based on this value.
@@ -18,18 +18,21 @@ const INT: ValueType = ValueType::Int(0, i32::MAX);
 type Row = (&'static str, ValueType, String);
 
 /// Lists the settings of a node in a cluster of `nodes` nodes, sorted by name.
-pub(crate) fn entries(me: &Broker, options: &BrokerOptions, nodes: usize) -> Vec<Entry> {
+pub(crate) fn entries(me: &Broker, options: &BrokerOptions, nodes: usize) -> Vec<ConfigEntry> {
     let replicas = options
         .default_copies
         .min(u16::try_from(nodes).unwrap_or(u16::MAX))
         .max(1);
-    let mut entries = Vec::<Entry>::new();
+    let mut entries = Vec::<ConfigEntry>::new();
     let mut add = |kind, value: SourcedValue| {
         let by_name = entries.partition_point(|it| it.value.name < value.name);
         entries.insert(by_name, read_only(kind, value));
     };
     let configured = configured(me, options, replicas);
-    for (source, all) in [(Source::Node, configured), (Source::Default, fixed())] {
+    for (source, all) in [
+        (ConfigSource::Node, configured),
+        (ConfigSource::Default, fixed()),
+    ] {
         for (name, kind, text) in all {
             let text = text.into();
             add(kind, SourcedValue { name, text, source });
@@ -162,8 +165,8 @@ fn fixed() -> Vec<Row> {
     ]
 }
 
-const fn read_only(kind: ValueType, value: SourcedValue) -> Entry {
-    Entry {
+const fn read_only(kind: ValueType, value: SourcedValue) -> ConfigEntry {
+    ConfigEntry {
         value,
         inherited: None,
         kind,

@@ -26,7 +26,7 @@ use super::table::{
     SETTINGS, Setting,
 };
 use super::value::items;
-use super::{Entry, Source, SourcedValue};
+use super::{ConfigEntry, ConfigSource, SourcedValue};
 
 /// The settings that depend on each other, and are therefore stored together.
 const CLEANUP: [&str; 3] = [CLEANUP_POLICY, RETENTION_MS, RETENTION_BYTES];
@@ -45,16 +45,16 @@ pub(crate) enum SettingChange {
 }
 
 /// Lists all settings of a topic, sorted by name.
-pub(crate) fn entries(topic: &ConfiguredTopic) -> impl Iterator<Item = Entry> {
+pub(crate) fn entries(topic: &ConfiguredTopic) -> impl Iterator<Item = ConfigEntry> {
     let mut overrides = Overrides::of(topic).0;
     SETTINGS.iter().filter_map(move |setting| {
         let default = default_of(setting, &topic.defaults, topic.replication_factor);
         let own = overrides
             .remove(setting.name)
-            .map(|text| (text.into(), Source::Topic));
+            .map(|text| (text.into(), ConfigSource::Topic));
         let (text, source) = own.or_else(|| default.clone())?;
         let inherited = setting.synonym.zip(default);
-        Some(Entry {
+        Some(ConfigEntry {
             value: SourcedValue {
                 name: setting.name,
                 text,
@@ -73,9 +73,9 @@ pub(super) fn default_of(
     setting: &Setting,
     defaults: &TopicSettings,
     replicas: u16,
-) -> Option<(StrBytes, Source)> {
+) -> Option<(StrBytes, ConfigSource)> {
     if let Some(value) = field(defaults, setting.name) {
-        return Some((shown(value).into(), Source::Node));
+        return Some((shown(value).into(), ConfigSource::Node));
     }
     let text = match setting.name {
         RETENTION_MS | RETENTION_BYTES => StrBytes::from_static_str("-1"),
@@ -84,7 +84,7 @@ pub(super) fn default_of(
         MIN_ISR => replicas.div_ceil(2).max(1).to_string().into(),
         _ => StrBytes::from_static_str(setting.default?),
     };
-    Some((text, Source::Default))
+    Some((text, ConfigSource::Default))
 }
 
 impl Overrides {

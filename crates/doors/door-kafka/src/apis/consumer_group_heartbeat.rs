@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{ClassicError, Operation, Resource};
+use broker::{ClassicGroupError, Operation, Resource};
 use groups::{
     Assignor, Error, MemberEpoch, PatternMatches, PatternUpdate, ReconcileReply, ReconcileRequest,
 };
@@ -210,14 +210,14 @@ fn assignment(reply: &ReconcileReply) -> Assignment {
     Assignment::default().with_topic_partitions(topics.collect())
 }
 
-fn refused(error: ClassicError) -> KafkaError {
+fn refused(error: ClassicGroupError) -> KafkaError {
     match error {
         // Kafka uses `GROUP_ID_NOT_FOUND` for a group that cannot be converted to the consumer protocol.
-        ClassicError::Refused(Error::InconsistentProtocol) => KafkaError::new(
+        ClassicGroupError::Refused(Error::InconsistentProtocol) => KafkaError::new(
             ResponseError::GroupIdNotFound,
             "the group is a queue, or has members that are not consumers or that use a custom assignor; use group.protocol=classic or another group id",
         ),
-        ClassicError::Refused(Error::TooLarge) => invalid(
+        ClassicGroupError::Refused(Error::TooLarge) => invalid(
             "the names of the subscribed topics exceed 256 KiB; divide them among several groups",
         ),
         error => KafkaError::new(classic_code(error.clone()), error),

@@ -20,7 +20,7 @@ use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use broker::{ChainPosition, ChainReadRequest, ChainReadResult, FetchError, TopicKey};
+use broker::{ChainPosition, ChainReadRequest, ChainReadResult, FetchError, TopicNameOrId};
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic};
 use kafka_protocol::messages::fetch_response::{FetchableTopicResponse, PartitionData};
@@ -199,11 +199,11 @@ fn plan(
     topic: &FetchTopic,
     rack: &str,
     checks_majority: bool,
-) -> (Option<TopicKey>, Vec<Planned>) {
+) -> (Option<TopicNameOrId>, Vec<Planned>) {
     let key = if cx.version >= FIRST_VERSION_WITH_IDS {
-        Some(TopicKey::Id(topic_id(topic.topic_id)))
+        Some(TopicNameOrId::Id(topic_id(topic.topic_id)))
     } else {
-        topic_name(&topic.topic).ok().map(TopicKey::Name)
+        topic_name(&topic.topic).ok().map(TopicNameOrId::Name)
     };
     let Some(key) = key else {
         let unknown = Err(ResponseError::UnknownTopicOrPartition);

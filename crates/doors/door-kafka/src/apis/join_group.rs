@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::ClassicError;
+use broker::ClassicGroupError;
 use bytes::Bytes;
 use groups::{CandidateMember, Error, JoinReply, JoinRequest, MemberSubscription};
 use kafka_protocol::ResponseError;
@@ -32,7 +32,7 @@ pub(super) async fn handle(cx: &Context, request: JoinGroupRequest) -> JoinGroup
     };
     let (code, member) = match outcome {
         Ok(Ok(joined)) => return response(cx.version, joined),
-        Ok(Err(ClassicError::Refused(Error::MemberIdRequired(id)))) => {
+        Ok(Err(ClassicGroupError::Refused(Error::MemberIdRequired(id)))) => {
             (ResponseError::MemberIdRequired, text(id.as_str()))
         }
         Ok(Err(error)) => (classic_code(error), text(&request.member_id)),

@@ -4,7 +4,7 @@
 //! coordinator assigns the partitions, a commit for a partition of another member is reported as successful, but is not
 //! stored.
 
-use broker::{ClassicError, CommittedOffset, OffsetError, PartitionMap};
+use broker::{ClassicGroupError, CommittedOffset, OffsetError, PartitionMap};
 use groups::Error;
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::offset_commit_request::OffsetCommitRequestTopic;
@@ -55,11 +55,11 @@ async fn commit(
     match at_coordinator(cx, &request.group_id, committed).await? {
         // Only an empty group accepts a commit without a generation. For any other group, return the error that a
         // heartbeat from the sender would get.
-        Err(ClassicError::Refused(Error::GroupNotEmpty)) => {
+        Err(ClassicGroupError::Refused(Error::GroupNotEmpty)) => {
             let error = cx.client().classic_heartbeat(group, fence).await.err();
             Err(error.map_or(ResponseError::UnknownMemberId, classic_code))
         }
-        Err(ClassicError::Refused(Error::GroupNotFound))
+        Err(ClassicGroupError::Refused(Error::GroupNotFound))
             if cx.version < FIRST_VERSION_WITH_GROUP_NOT_FOUND =>
         {
             Err(ResponseError::IllegalGeneration)

@@ -13,7 +13,7 @@ use kafka_protocol::messages::offset_fetch_response::{
     OffsetFetchResponseTopic, OffsetFetchResponseTopics,
 };
 use kafka_protocol::messages::{GroupId, OffsetFetchRequest, OffsetFetchResponse, TopicName};
-use tasks::Concurrently as _;
+use tasks::ConcurrentStreamExt as _;
 
 use crate::commits;
 use crate::convert::kafka_name;

@@ -41,7 +41,7 @@ use wire::Batch;
 use wire::batch::TimestampType;
 
 pub(super) use self::any_version::{AnyProduceRequest, AnyProduceResponse};
-use self::batch::{Rejection, Rules};
+use self::batch::{BatchRules, Rejection};
 use crate::append_order::AppendTicket;
 use crate::convert::topic_name;
 use crate::error::{CloseReason, KafkaError};
@@ -71,7 +71,7 @@ struct ProduceContext<'a> {
 }
 
 /// One partition of a request.
-struct Entry<'a> {
+struct PartitionEntry<'a> {
     index: i32,
     records: Bytes,
     /// The batch's place in the append order of its partition. `None` if the records are too short to be a batch.
@@ -122,13 +122,13 @@ pub(super) async fn handle(
     )))
 }
 
-fn enqueue(cx: &Context, topic: TopicProduceData) -> (TopicName, Vec<Entry<'_>>) {
+fn enqueue(cx: &Context, topic: TopicProduceData) -> (TopicName, Vec<PartitionEntry<'_>>) {
     let entries = topic.partition_data.into_iter().map(|partition| {
         let index = partition.index;
         let records = partition.records.unwrap_or_default();
         let order = &cx.session.appends;
         let turn = batch::mark(&records).map(|mark| order.enqueue(&topic.name, index, mark));
-        Entry {
+        PartitionEntry {
             index,
             records,
             turn,
@@ -188,7 +188,7 @@ impl ProduceContext<'_> {
     async fn run_all(
         &self,
         writers: &[Writer<'_>],
-        entries: Vec<Vec<Entry<'_>>>,
+        entries: Vec<Vec<PartitionEntry<'_>>>,
     ) -> Vec<PartitionProduceResponse> {
         let mut rows = Vec::new();
         let mut running = stream::FuturesOrdered::new();
@@ -206,7 +206,11 @@ impl ProduceContext<'_> {
         rows
     }
 
-    async fn run(&self, writer: &Writer<'_>, entry: Entry<'_>) -> PartitionProduceResponse {
+    async fn run(
+        &self,
+        writer: &Writer<'_>,
+        entry: PartitionEntry<'_>,
+    ) -> PartitionProduceResponse {
         let row = PartitionProduceResponse::default().with_index(entry.index);
         // A negative index becomes a partition number that is too large for any topic.
         let partition = PartitionIndex(entry.index.cast_unsigned());
@@ -270,7 +274,7 @@ impl ProduceContext<'_> {
             .check(partition, records.len())
             .map_err(KafkaError::from)?;
         let _checking = self.checking.lock().await;
-        let rules = Rules {
+        let rules = BatchRules {
             allows_zstd: self.cx.version >= FIRST_WITH_ZSTD,
             needs_keys: writer.is_compacted(),
             keyless_max: self.messages_left.load(Ordering::Relaxed),

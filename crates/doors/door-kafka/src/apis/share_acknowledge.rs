@@ -13,7 +13,7 @@ use super::share_fetch::share_partition;
 use crate::convert::uuid;
 use crate::error::status;
 use crate::session::Context;
-use crate::share::exchange::{Row, ShareExchangeRequest, exchange};
+use crate::share::exchange::{PartitionOutcome, ShareExchangeRequest, exchange};
 use crate::share::messages::{AnyShareAcknowledgeRequest, AnyShareAcknowledgeResponse};
 use crate::share::session::AckRange;
 
@@ -77,7 +77,7 @@ fn parse(
     parsed
 }
 
-fn row(index: i32, row: Row) -> PartitionData {
+fn row(index: i32, row: PartitionOutcome) -> PartitionData {
     let (code, message) = status(&row.ack_error.map_or(Ok(()), Err));
     PartitionData::default()
         .with_partition_index(index)

@@ -21,7 +21,7 @@ use uuid::Uuid;
 use crate::convert::{topic_id, uuid};
 use crate::error::status;
 use crate::session::Context;
-use crate::share::exchange::{FetchOptions, Row, ShareExchangeRequest, exchange};
+use crate::share::exchange::{FetchOptions, PartitionOutcome, ShareExchangeRequest, exchange};
 use crate::share::messages::{AnyShareFetchRequest, AnyShareFetchResponse};
 use crate::share::records;
 use crate::share::session::{AckRange, SharePartition};
@@ -101,7 +101,7 @@ fn parse(
     parsed
 }
 
-fn row(index: i32, row: Row) -> PartitionData {
+fn row(index: i32, row: PartitionOutcome) -> PartitionData {
     let (records, acquired) = records::encode(&row.batches);
     let (code, message) = status(&row.fetch_error.map_or(Ok(()), Err));
     let (ack_code, ack_message) = status(&row.ack_error.map_or(Ok(()), Err));

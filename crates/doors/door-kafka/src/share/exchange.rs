@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use broker::{
     AssignedTopic, Client, FetchError, GroupError, LeasedBatch, Outage, ShareFetch,
-    ShareFetchOutcome, TopicKey,
+    ShareFetchOutcome, TopicNameOrId,
 };
 use kafka_protocol::ResponseError;
 use kafka_protocol::messages::GroupId;
@@ -57,12 +57,12 @@ pub(crate) struct FetchOptions {
 #[derive(Debug, Default)]
 pub(crate) struct ShareExchangeOutcome {
     /// The partitions that the request names, and those that have records or an error.
-    pub(crate) rows: SortedMap<SharePartition, Row>,
+    pub(crate) rows: SortedMap<SharePartition, PartitionOutcome>,
     pub(crate) lock_timeout_ms: i32,
 }
 
 #[derive(Debug, Default)]
-pub(crate) struct Row {
+pub(crate) struct PartitionOutcome {
     pub(crate) ack_error: Option<KafkaError>,
     pub(crate) fetch_error: Option<KafkaError>,
     /// The leased records, sorted by offset.
@@ -229,7 +229,7 @@ fn add_moved(
     let is_moved = |(id, index): &&SharePartition| {
         held.contains(&(*id, *index))
             && !client
-                .routes_elsewhere(&TopicKey::Id(*id), &[*index])
+                .routes_elsewhere(&TopicNameOrId::Id(*id), &[*index])
                 .is_empty()
     };
     let moved = SortedSet::from_iter(forgotten.iter().filter(is_moved));
@@ -411,7 +411,7 @@ fn partition_error(error: GroupError) -> Result<KafkaError, KafkaError> {
 }
 
 impl ShareExchangeOutcome {
-    fn row(&mut self, partition: SharePartition) -> &mut Row {
+    fn row(&mut self, partition: SharePartition) -> &mut PartitionOutcome {
         self.rows.entry(partition).or_default()
     }
 
@@ -462,7 +462,7 @@ impl ShareExchangeOutcome {
             for batch in batches_of(&topic.records).chain(topic.batches) {
                 self.row((id, batch.partition)).batches.push(batch);
             }
-            for (_, Row { batches, .. }) in self.rows.range_mut(partitions_of(id)) {
+            for (_, PartitionOutcome { batches, .. }) in self.rows.range_mut(partitions_of(id)) {
                 batches.order_by_key(|it| it.batch.header().base_offset);
                 // The same offset can be leased twice only after a redrive, which puts failed messages back into the
                 // queue. The second lease is dropped from the response, and expires.
@@ -475,7 +475,10 @@ impl ShareExchangeOutcome {
     }
 
     /// Converts each partition's result with `row`, and groups the results by topic.
-    pub(crate) fn by_topic<T>(self, row: impl Fn(i32, Row) -> T) -> Vec<(TopicId, Vec<T>)> {
+    pub(crate) fn by_topic<T>(
+        self,
+        row: impl Fn(i32, PartitionOutcome) -> T,
+    ) -> Vec<(TopicId, Vec<T>)> {
         let mut topics = Vec::<(TopicId, Vec<T>)>::new();
         for ((id, index), found) in self.rows {
             let found = row(index.0.cast_signed(), found);

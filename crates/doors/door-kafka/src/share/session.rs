@@ -43,7 +43,7 @@ pub(crate) struct ShareSession {
     /// True if the node had no majority at the last check.
     pub(super) was_cut_off: bool,
     /// The leased ranges, by their first position. No two overlap.
-    held: SortedMap<Position, HeldRange>,
+    held: SortedMap<Position, LeasedRange>,
     /// The number of leases in `held`.
     leases: usize,
     next_cleanup: Instant,
@@ -52,7 +52,7 @@ pub(crate) struct ShareSession {
 
 /// A range of leased records whose offsets and leases are both consecutive. `lease` is that of the first record.
 #[derive(Debug, Clone, Copy)]
-struct HeldRange {
+struct LeasedRange {
     lease: Lease,
     count: usize,
     end: Instant,
@@ -195,7 +195,7 @@ impl ShareSession {
         let header = leased.batch.header();
         let offsets = header.base_offset..header.next_offset();
         let keys = self.isolate((topic, leased.partition), offsets);
-        let held = HeldRange {
+        let held = LeasedRange {
             lease: leased.lease,
             count: header.record_count as usize,
             end: now + leased.duration,
@@ -216,7 +216,7 @@ impl ShareSession {
                 && at.since(*first) < held.count as u64
             {
                 let kept = at.since(*first) as usize;
-                let later = HeldRange {
+                let later = LeasedRange {
                     lease: held.lease.after(kept),
                     count: held.count - kept,
                     end: held.end,
@@ -307,7 +307,7 @@ impl AckRange {
     }
 }
 
-impl HeldRange {
+impl LeasedRange {
     const fn ack(&self, partition: SharePartition, offset: Offset, kind: AckKind) -> Ack {
         Ack {
             partition,

@@ -22,7 +22,7 @@ use crate::fault::{
     BAD_AUTHENTICATION_METHOD, INVALID_CLIENT_ID, MALFORMED, PROTOCOL_ERROR, ProtocolFault,
     UNSUPPORTED_VERSION,
 };
-use crate::frame::{Fields, Frame, Version};
+use crate::frame::{FieldReader, FixedHeader, Version};
 
 const CONNECT: u8 = 0x10;
 /// The bit that Mosquitto sets in the protocol level of a bridge.
@@ -46,7 +46,7 @@ pub(crate) struct ConnectPacket {
 
 /// Returns the protocol version of a CONNECT from its first bytes, or `None` if the door does not support that version.
 pub(crate) fn version_of(input: &[u8]) -> Option<Version> {
-    let frame = Frame::parse(input).ok()??;
+    let frame = FixedHeader::parse(input).ok()??;
     let body = input
         .get(frame.header_bytes..)
         .filter(|_| frame.first_byte == CONNECT)?;
@@ -61,7 +61,7 @@ pub(crate) fn version_of(input: &[u8]) -> Option<Version> {
 
 /// Removes and decodes the complete packet at the start of `input`.
 pub(crate) fn decode_connect(
-    frame: Frame,
+    frame: FixedHeader,
     input: &mut BytesMut,
 ) -> Result<ConnectPacket, ProtocolFault> {
     let mut packet = input.split_to(frame.bytes);
@@ -100,7 +100,7 @@ pub(crate) fn decode_connect(
 
 /// Performs the checks that the codec lacks, and rewrites valid values that the codec would refuse. Returns the bridge
 /// flag and the clean flag.
-fn prepare(mut body: Fields<'_>, version: Version) -> Option<(bool, bool)> {
+fn prepare(mut body: FieldReader<'_>, version: Version) -> Option<(bool, bool)> {
     body.sized()?;
     let level = body.byte()?;
     let flags = body.byte()?;

@@ -21,9 +21,9 @@ const ALIAS_BYTES_MAX: usize = 80 << 10;
 const USER_PROPERTIES_MAX: usize = 4096;
 
 #[derive(Debug, Default)]
-pub(super) struct Aliases(Vec<(NonZeroU16, ByteString)>);
+pub(super) struct TopicAliases(Vec<(NonZeroU16, ByteString)>);
 
-impl Aliases {
+impl TopicAliases {
     /// Returns the total size of the topic names that the aliases stand for.
     pub(super) fn bytes(&self) -> usize {
         self.0.iter().map(|it| it.1.len()).sum()

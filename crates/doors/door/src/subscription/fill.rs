@@ -13,7 +13,7 @@ use wire::cursor::Cursor;
 
 use super::feed::{FeedOutcome, Subscriber};
 use super::page::{Page, Position};
-use super::source::Source;
+use super::source::PollTemplate;
 use super::{CURSOR_PER_RECORD_PARTITIONS_MAX, Delivery, Subscription};
 
 /// Maximum number of records that are prefetched and buffered for the client.
@@ -50,7 +50,7 @@ impl Subscription {
             .await?;
 
         // Only an unfiltered read of one whole topic, outside a group, can use the shared feed.
-        if let (Source::Topic(poll, options), None) = (&self.source, &self.subscriber)
+        if let (PollTemplate::Topic(poll, options), None) = (&self.source, &self.subscriber)
             && let Position::One(end) = &self.end
             && poll.partitions.is_none()
             && self.filter.is_none()
@@ -177,7 +177,7 @@ impl Subscription {
             return;
         }
 
-        if let (Source::Topic(poll, _), Position::One(old), Position::One(new)) =
+        if let (PollTemplate::Topic(poll, _), Position::One(old), Position::One(new)) =
             (&mut self.source, &mut self.cursor, &page.end)
             && new.topic() != old.topic()
         {

@@ -15,14 +15,14 @@ use crate::{Door, ReadOptions};
 /// The template for each poll, without the position, the record limit and the wait. The less common variants are boxed,
 /// to keep idle streams small.
 #[derive(Debug)]
-pub(super) enum Source {
+pub(super) enum PollTemplate {
     Topic(PollRequest, ReadOptions),
     Topics(Box<MultiPollRequest>),
     GroupTopic(Box<GroupPollRequest>, MemberOptions),
     GroupTopics(Box<MultiGroupPollRequest>),
 }
 
-impl Source {
+impl PollTemplate {
     pub(super) fn member(topics: TopicSelection, member: MemberSettings) -> Self {
         match topics {
             TopicSelection::One(topic) => {

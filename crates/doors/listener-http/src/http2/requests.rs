@@ -20,7 +20,7 @@ const TURNOVER_TIMEOUT: Duration = Duration::from_secs(2);
 /// a moment.
 const SLOT_WAIT_MIN: Duration = Duration::from_millis(50);
 
-pub(super) struct Requests {
+pub(super) struct RequestTracker {
     count: watch::Sender<usize>,
     streaming: Arc<StreamingCalls>,
 }
@@ -72,7 +72,7 @@ impl StreamingSlot {
     }
 }
 
-impl Requests {
+impl RequestTracker {
     pub(super) fn new() -> Self {
         Self {
             count: watch::Sender::new(0),

@@ -28,18 +28,18 @@ use super::requests::RequestGuard;
 /// does not reset the stream at once, because some clients lose the response after a reset.
 pub(super) struct Upload {
     stream: RecvStream,
-    queue: Arc<Mutex<Queue>>,
+    queue: Arc<Mutex<BodyBuffer>>,
     _guard: Arc<RequestGuard>,
 }
 
 /// The reading side of a request body, held by the door.
 struct RequestBody {
-    queue: Arc<Mutex<Queue>>,
+    queue: Arc<Mutex<BodyBuffer>>,
     /// The unread part of `content-length`.
     length: Option<u64>,
 }
 
-struct Queue {
+struct BodyBuffer {
     pieces: VecDeque<Vec<u8>>,
     flow: FlowControl,
     end: Option<BodyEnd>,
@@ -63,7 +63,7 @@ pub(super) fn split(
     if stream.is_end_stream() {
         return (Body::empty(), None);
     }
-    let queue = Arc::new(Mutex::new(Queue {
+    let queue = Arc::new(Mutex::new(BodyBuffer {
         pieces: VecDeque::new(),
         flow: stream.flow_control().clone(),
         end: None,
@@ -130,7 +130,7 @@ impl Drop for Upload {
     }
 }
 
-impl Queue {
+impl BodyBuffer {
     fn push(&mut self, data: &[u8]) {
         match self.pieces.back_mut() {
             _ if data.is_empty() => {}

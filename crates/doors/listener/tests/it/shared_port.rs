@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use listener::{
-    Clients, Connection, LimitError, Limits, Listener, Service, SharedPort, Stream, Tls,
+    ClientKinds, Connection, LimitError, Limits, Listener, Service, SharedPort, Stream, Tls,
 };
 use model::limits::HTTP_CONNECTIONS_RESERVED;
 use tls::{ServerFiles, ServerTls, TrustRoots};
@@ -45,10 +45,10 @@ impl Service for Named {
         self.0.into()
     }
 
-    fn clients(&self) -> Clients {
+    fn clients(&self) -> ClientKinds {
         match self.0 {
-            "mqtt" => Clients::Mqtt,
-            _ => Clients::Ordinary,
+            "mqtt" => ClientKinds::Mqtt,
+            _ => ClientKinds::Ordinary,
         }
     }
 }

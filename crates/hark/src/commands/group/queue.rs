@@ -17,7 +17,7 @@ use terminal::time::millis;
 use terminal::units::Span;
 
 use super::queue_table;
-use crate::commands::topic::OrDefault;
+use crate::commands::topic::SettingUpdate;
 
 #[derive(Debug, Args)]
 pub(crate) struct CreateArgs {
@@ -53,25 +53,25 @@ pub(crate) struct ConfigArgs {
 struct SettingsArgs {
     /// Number of attempts after which a message has failed, or `default`: 10.
     #[arg(long, env = "HARK_QUEUE_MAX_ATTEMPTS", value_name = "N")]
-    max_attempts: Option<OrDefault<u32>>,
+    max_attempts: Option<SettingUpdate<u32>>,
     /// Time after which the message of a silent worker is delivered again, from 1s to 12h, or `default`: 30s.
     #[arg(long, env = "HARK_QUEUE_LEASE", value_name = "DURATION")]
-    lease: Option<OrDefault<Span>>,
+    lease: Option<SettingUpdate<Span>>,
     /// Delay after the first failed attempt, which doubles with each further one, or `default`: 1s.
     #[arg(long, env = "HARK_QUEUE_RETRY", value_name = "DURATION")]
-    retry: Option<OrDefault<Span>>,
+    retry: Option<SettingUpdate<Span>>,
     /// Longest delay after a failed attempt, or `default`: 5m.
     #[arg(long, env = "HARK_QUEUE_RETRY_MAX", value_name = "DURATION")]
-    retry_max: Option<OrDefault<Span>>,
+    retry_max: Option<SettingUpdate<Span>>,
     /// Deliver the messages of each key in order, one at a time; true in a new queue.
     #[arg(long, env = "HARK_QUEUE_KEY_ORDER", value_name = "BOOL", value_parser = BoolishValueParser::new())]
     key_order: Option<bool>,
     /// Topic that receives failed messages, or `default`: they stay in the queue.
     #[arg(long, env = "HARK_QUEUE_FAILED_TOPIC", value_name = "TOPIC")]
-    failed_topic: Option<OrDefault<TopicName>>,
+    failed_topic: Option<SettingUpdate<TopicName>>,
     /// Number of open messages at which the queue stops reading its topic, or `default`: 100000.
     #[arg(long, env = "HARK_QUEUE_MAX_OPEN", value_name = "N")]
-    max_open: Option<OrDefault<u32>>,
+    max_open: Option<SettingUpdate<u32>>,
     /// Deliver no messages; false in a new queue.
     #[arg(long, env = "HARK_QUEUE_PAUSED", value_name = "BOOL", value_parser = BoolishValueParser::new())]
     paused: Option<bool>,
@@ -236,7 +236,7 @@ fn show_count(verb: &str, answer: &RedriveAnswer, context: &mut Context) -> Outc
 
 impl From<SettingsArgs> for QueueConfigRequest {
     fn from(args: SettingsArgs) -> Self {
-        let duration = |setting: OrDefault<Span>| setting.0.map(|span| millis(span.0));
+        let duration = |setting: SettingUpdate<Span>| setting.0.map(|span| millis(span.0));
         Self {
             lease_ms: args.lease.map(duration),
             max_attempts: args.max_attempts.map(|it| it.0),

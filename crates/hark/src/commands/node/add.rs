@@ -68,7 +68,7 @@ struct Plan {
 
 /// The configuration of the responding node, which the new one copies.
 #[derive(Debug, Default)]
-struct Template {
+struct ConfigTemplate {
     has_certificates: bool,
     /// The directory on this machine that holds the private key of the cluster's certificate authority.
     authority: Option<PathBuf>,
@@ -77,7 +77,7 @@ struct Template {
     shared: SharedSettings,
 }
 
-impl Template {
+impl ConfigTemplate {
     fn of(status: &StatusAnswer) -> Self {
         Self {
             has_certificates: status.cluster_dir.is_some(),
@@ -102,11 +102,11 @@ const OPEN_PORTS_FIRST: &str = "The nodes that run now can be reached from their
 
 pub(super) async fn run(args: &AddArgs, mut context: Context) -> Outcome {
     let status: StatusAnswer = context.client.call(&Request::get(&["status"])).await?;
-    let plan = plan(args, &status.cluster, &Template::of(&status))?;
+    let plan = plan(args, &status.cluster, &ConfigTemplate::of(&status))?;
     context.out.show_text(&plan, || plan.text())
 }
 
-fn plan(args: &AddArgs, cluster: &ClusterAnswer, template: &Template) -> Outcome<Plan> {
+fn plan(args: &AddArgs, cluster: &ClusterAnswer, template: &ConfigTemplate) -> Outcome<Plan> {
     let full = || {
         Failure::refused(
             "the cluster has no free id left; `hark node replace` frees that of a lost node",
@@ -259,7 +259,7 @@ mod tests {
     fn plan(args: &AddArgs, free_id: Option<u16>, nodes: Vec<NodeAnswer>) -> Outcome<Plan> {
         let mut cluster = testing::cluster(nodes);
         cluster.free_id = free_id;
-        super::plan(args, &cluster, &Template::default())
+        super::plan(args, &cluster, &ConfigTemplate::default())
     }
 
     #[test]

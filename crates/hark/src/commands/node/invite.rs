@@ -23,7 +23,7 @@ use user_input::invitation::Invitation;
 use user_input::peers_file::{check_name, without_brackets};
 
 pub(super) use self::issuer::{AUTHORITY_DIR, find_authority};
-use self::issuer::{Invitee, Issuer};
+use self::issuer::{CertificateIssuer, Invitee};
 
 #[derive(Debug, Args)]
 pub(crate) struct InviteArgs {
@@ -72,7 +72,7 @@ pub(super) async fn run(args: &InviteArgs, mut context: Context) -> Outcome {
     let status = hub_status(&context.client).await?;
     settings::check(&invitee, &status)?;
     let mut must_open = lone_node::must_open(&status, &invitee, advertise.as_ref())?;
-    let issuer = Issuer::of_cluster(args.dir.as_deref(), &status)?;
+    let issuer = CertificateIssuer::of_cluster(args.dir.as_deref(), &status)?;
     // Fetch the status again: another command may have changed the cluster while this one waited for the issuer's lock.
     let mut status = hub_status(&context.client).await?;
     must_open = must_open && lone_node::must_open(&status, &invitee, advertise.as_ref())?;
@@ -160,7 +160,7 @@ fn check_target(file: &Path) -> Outcome {
 ///
 /// An existing file may be replaced only if it is an earlier invitation of the same node, and the new invitation will
 /// contain the same encryption key.
-fn check_replaceable(file: &Path, id: NodeId, issuer: &Issuer) -> Outcome {
+fn check_replaceable(file: &Path, id: NodeId, issuer: &CertificateIssuer) -> Outcome {
     let kept_key = issuer.recorded_key(id)?;
     let why = match Invitation::read(file).ok().filter(|it| it.id == id.0) {
         None if file.exists() => format!("exists, and is not an invitation of node {id}"),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use catalog::{Command, Encryption, PeerIdentity, Refusal, User};
 use model::{Incarnation, NodeId, StorageId};
-use peer::{Admission, PeerOptions, PeerSecurity, Peers, Service, Target};
+use peer::{AdmissionPolicy, PeerOptions, PeerSecurity, Peers, Service, Target};
 
 use super::edge;
 use crate::fixtures::{Cluster, run};
@@ -17,7 +17,7 @@ const SHOP: u16 = 5;
 
 struct Claim(PeerIdentity);
 
-impl Admission for Claim {
+impl AdmissionPolicy for Claim {
     fn claim(&self) -> PeerIdentity {
         self.0.clone()
     }

@@ -1,7 +1,7 @@
 //! The encryption that nodes announce, and the nodes that may join.
 
 use catalog::Encryption::{Off, On, Waived};
-use catalog::EncryptionRequired::{NoKey, Unannounced};
+use catalog::EncryptionRefusal::{NoKey, Unannounced};
 use catalog::{Catalog, Encryption, Registration, new_boot_id};
 use model::{BootId, NodeId};
 

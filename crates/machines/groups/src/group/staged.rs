@@ -15,8 +15,8 @@ use super::{Context, Group};
 use crate::commits::Commits;
 use crate::insert::InsertAll;
 use crate::{
-    CallId, Commit, CommitRequest, EndTransaction, Error, GroupReply, MemberFence, StateRecord,
-    Transaction,
+    CallId, Commit, CommitRequest, EndTransactionRequest, Error, GroupReply, MemberFence,
+    StateRecord, Transaction,
 };
 
 /// The fixed memory cost of a transaction's entry, excluding its offsets.
@@ -92,7 +92,7 @@ impl Group {
         &mut self,
         cx: &mut Context<'_>,
         token: CallId,
-        end: EndTransaction,
+        end: EndTransactionRequest,
     ) {
         // A write to the staged offsets is in flight, such as a non-transactional commit that replaces one of them. So
         // it is not yet known which offsets to commit. Refuse the transaction marker; its sender retries it.

@@ -31,9 +31,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use groups::consumer_protocol::{encode_assignment, encode_subscription};
 use groups::{
-    CallId, Commit, CommitRequest, Coordinator, CoordinatorLoader, Error, FetchCommits, GroupReply,
-    Input, JoinRequest, LeaveRequest, LeavingMember, MemberFence, MemberId, MemberSubscription,
-    Options, Output, Request, StateRecord, SyncRequest, WriteId,
+    CallId, Commit, CommitRequest, Coordinator, CoordinatorLoader, Error, FetchCommitsRequest,
+    GroupReply, Input, JoinRequest, LeaveRequest, LeavingMember, MemberFence, MemberId,
+    MemberSubscription, Options, Output, Request, StateRecord, SyncRequest, WriteId,
 };
 use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId, TopicName};
 use sorted::{SortedMap, SortedSet};
@@ -161,7 +161,7 @@ impl Script {
             (["fetch", _, rows @ ..], Some(group)) => {
                 let partitions = rows.iter().map(|row| self.partition(row)).collect();
                 let partitions = (!rows.is_empty()).then_some(partitions);
-                Request::FetchCommits(FetchCommits { group, partitions })
+                Request::FetchCommits(FetchCommitsRequest { group, partitions })
             }
             (["describe", _], Some(group)) => Request::Describe(group),
             (["delete", _], Some(group)) => Request::DeleteGroup(group),

@@ -12,7 +12,7 @@ use sorted::SortedSet;
 use wire::mqtt::{ALL_LEVELS, Filter, ONE_LEVEL, SHARE_PREFIX};
 
 use super::Severity::{Fatal, Lost, Note};
-use super::{File, ImportedAccess, Line, Settings, UserEntry, check_name, lines};
+use super::{FileKind, ImportedAccess, Line, Settings, UserEntry, check_name, lines};
 use crate::Effect::{Allow, Deny};
 use crate::Operation::{All, DropWrites, FilterReads, Read, Write};
 use crate::mqtt::{CLIENT, USER, filter_for, has_placeholder};
@@ -83,7 +83,7 @@ impl<'a> ImportedAccess<'a> {
             ))
         };
 
-        for (line, text) in lines(File::Acl, text) {
+        for (line, text) in lines(FileKind::Acl, text) {
             match (text.split_once(' '), section) {
                 (Some(("user", name)), _) => {
                     let user = self.add_acl_user(line, name.trim_ascii(), has_passwords);

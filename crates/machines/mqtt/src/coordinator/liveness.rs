@@ -21,7 +21,7 @@ const ROUNDS_IF_DOWN: u32 = 10;
 const ROUNDS_IF_UP: u32 = 60;
 
 #[derive(Debug)]
-pub(super) struct Liveness {
+pub(super) struct LivenessTracker {
     own: NodeRun,
     silent_rounds: SortedMap<NodeRun, u32>,
     /// For each node, the [`NodeRun::boot`] in its latest request, and the time of that request. Another value than a
@@ -34,7 +34,7 @@ pub fn digest(numbers: impl Iterator<Item = u64>) -> u64 {
     numbers.fold(0, |sum, number| sum.wrapping_add(mix(!number)))
 }
 
-impl Liveness {
+impl LivenessTracker {
     pub(super) const fn new(own: NodeRun) -> Self {
         Self {
             own,

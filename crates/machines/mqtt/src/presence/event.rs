@@ -54,12 +54,12 @@ pub struct RefusalEvent<'a> {
 }
 
 /// A JSON object without its closing brace.
-struct Json(String);
+struct JsonObjectBuilder(String);
 
 impl Event {
     pub fn to_record(&self) -> Record {
         let kind = self.reason.map_or("connected", |_| "disconnected");
-        let mut json = Json::new(kind, self.node, self.time);
+        let mut json = JsonObjectBuilder::new(kind, self.node, self.time);
         let address = self.endpoint.and_then(|it| it.address);
         json.client(Some(&self.client), self.user.as_deref(), address);
         json.text("protocol", self.endpoint.map(|it| it.protocol.as_str()));
@@ -102,7 +102,7 @@ impl RefusalEvent<'_> {
     /// Returns the refusal as a record. Its key differs from that of the client's connection events, which an
     /// unauthenticated client must not be able to overwrite.
     pub fn to_record(&self, node: NodeId, time: Timestamp) -> Record {
-        let mut json = Json::new("refused", node, time);
+        let mut json = JsonObjectBuilder::new("refused", node, time);
         json.client(self.client, self.user, self.address);
         json.text("packet", Some(self.packet.as_str()));
         json.text("name", self.name);
@@ -112,7 +112,7 @@ impl RefusalEvent<'_> {
     }
 }
 
-impl Json {
+impl JsonObjectBuilder {
     fn new(kind: &str, node: NodeId, time: Timestamp) -> Self {
         let mut json = Self(format!("{{\"event\":\"{kind}\""));
         json.literal("time", &time.as_millis());

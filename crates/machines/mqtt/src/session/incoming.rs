@@ -30,14 +30,14 @@ use crate::limits::RECEIVE_MAX;
 use crate::{Filter, Message, MessageId, PacketId, PublishIntent, Qos, Refusal, RefusalReason};
 
 #[derive(Debug)]
-pub(super) struct Receiver {
+pub(super) struct InboundQueue {
     queue: VecDeque<InboundPacket>,
     /// The time until which the queued requests are held back. While this is set, the queue holds only QoS 0 publishes.
     pub(super) lingers_until: Option<Instant>,
     /// The memory of the requests in `queue` and of those that `step` is handling.
     queued_bytes: usize,
     step_bytes: usize,
-    step: Step,
+    step: InboundStage,
     /// For each packet id, the number of QoS 2 publishes that have arrived and have no PUBREC yet.
     unanswered: SortedMap<PacketId, usize>,
     received: SortedSet<PacketId>,
@@ -52,7 +52,7 @@ pub(super) struct Receiver {
 
 /// The request that is being handled.
 #[derive(Debug, Default)]
-enum Step {
+enum InboundStage {
     #[default]
     Idle,
     FindingEnds(Round),
@@ -80,7 +80,7 @@ enum PublishAck {
     Repeat(PacketId),
 }
 
-impl Receiver {
+impl InboundQueue {
     pub(super) fn new(
         received: Vec<PacketId>,
         intents: Vec<PublishIntent>,
@@ -92,7 +92,7 @@ impl Receiver {
             lingers_until: None,
             queued_bytes: 0,
             step_bytes: 0,
-            step: Step::Idle,
+            step: InboundStage::Idle,
             unanswered: SortedMap::new(),
             received: received.into_iter().collect(),
             intents: intents.into_iter().map(|it| (it.packet, it)).collect(),
@@ -125,11 +125,11 @@ impl Receiver {
     }
 
     pub(super) fn is_idle(&self) -> bool {
-        self.queue.is_empty() && matches!(self.step, Step::Idle)
+        self.queue.is_empty() && matches!(self.step, InboundStage::Idle)
     }
 
     pub(super) const fn is_subscribing(&self) -> bool {
-        matches!(self.step, Step::Subscribing(..))
+        matches!(self.step, InboundStage::Subscribing(..))
     }
 
     pub(super) fn push(
@@ -191,10 +191,10 @@ impl Receiver {
     pub(super) fn next(&mut self, saver: &mut SaveScheduler) -> Option<NextWork> {
         loop {
             match core::mem::take(&mut self.step) {
-                Step::SavingIntents(revision, round) if saver.is_saved(revision) => {
+                InboundStage::SavingIntents(revision, round) if saver.is_saved(revision) => {
                     return Some(self.store(round));
                 }
-                Step::Idle => self.queued_bytes -= core::mem::take(&mut self.step_bytes),
+                InboundStage::Idle => self.queued_bytes -= core::mem::take(&mut self.step_bytes),
                 waiting => {
                     self.step = waiting;
                     return None;
@@ -208,7 +208,7 @@ impl Receiver {
                 }
                 InboundPacket::Subscribe(id, requests) => {
                     let filters = requests.iter().map(|it| it.filter.clone()).collect();
-                    self.step = Step::Subscribing(id, requests);
+                    self.step = InboundStage::Subscribing(id, requests);
                     return Some(NextWork::Job(Output::Locate(filters)));
                 }
                 InboundPacket::Unsubscribe(id, filters) => {
@@ -221,7 +221,7 @@ impl Receiver {
     }
 
     pub(super) fn on_ends(&mut self, ends: Vec<Arc<Cursor>>, saver: &mut SaveScheduler) {
-        let Step::FindingEnds(mut round) = core::mem::take(&mut self.step) else {
+        let InboundStage::FindingEnds(mut round) = core::mem::take(&mut self.step) else {
             return;
         };
         for ((packet, publication), from) in lacking_intents(&mut round).zip(ends) {
@@ -237,7 +237,7 @@ impl Receiver {
                 },
             );
         }
-        self.step = Step::SavingIntents(saver.note(SaveUrgency::Now), round);
+        self.step = InboundStage::SavingIntents(saver.note(SaveUrgency::Now), round);
     }
 
     pub(super) fn on_stored(
@@ -245,7 +245,7 @@ impl Receiver {
         outcomes: Vec<Result<(), Refusal>>,
         saver: &mut SaveScheduler,
     ) {
-        let Step::Storing(answers) = core::mem::take(&mut self.step) else {
+        let InboundStage::Storing(answers) = core::mem::take(&mut self.step) else {
             return;
         };
 
@@ -279,7 +279,7 @@ impl Receiver {
 
     pub(super) fn take_subscribe(&mut self) -> Option<(PacketId, Vec<SubscriptionRequest>)> {
         match core::mem::take(&mut self.step) {
-            Step::Subscribing(id, requests) => Some((id, requests)),
+            InboundStage::Subscribing(id, requests) => Some((id, requests)),
             _ => None,
         }
     }
@@ -322,7 +322,7 @@ impl Receiver {
             let names =
                 Vec::from_iter(lacking_intents(&mut round).map(|(_, it)| it.message.name.clone()));
             if !names.is_empty() {
-                self.step = Step::FindingEnds(round);
+                self.step = InboundStage::FindingEnds(round);
                 return NextWork::Job(Output::FindEnds(names));
             }
         }
@@ -348,7 +348,7 @@ impl Receiver {
     }
 
     fn store(&mut self, round: Round) -> NextWork {
-        self.step = Step::Storing(round.iter().map(|(answer, _)| *answer).collect());
+        self.step = InboundStage::Storing(round.iter().map(|(answer, _)| *answer).collect());
         NextWork::Job(Output::Store(
             round.into_iter().filter_map(|(_, it)| it).collect(),
         ))

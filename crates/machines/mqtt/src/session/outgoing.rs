@@ -17,7 +17,7 @@ use model::Instant;
 use sorted::SortedSet;
 
 use super::held_ids::HeldIds;
-use super::packet_ids::{PacketIds, SessionHome};
+use super::packet_ids::{PacketIdAllocator, SessionLocation};
 use super::saving::{SaveScheduler, SaveUrgency};
 use super::{LeaseId, OutboundPacket, OutboundPublish};
 use crate::{
@@ -26,13 +26,13 @@ use crate::{
 };
 
 #[derive(Debug)]
-pub(super) struct Window {
+pub(super) struct SendWindow {
     /// In the order of sending.
     slots: VecDeque<Slot>,
     /// The number of slots that this connection has yet to resend.
     unsent: usize,
     size: usize,
-    ids: PacketIds,
+    ids: PacketIdAllocator,
     held: HeldIds,
     /// True once a PUBREL has been resent, or sent for an id with no open exchange. Its PUBCOMP may arrive after the id
     /// has been reused, so an unexpected PUBCOMP is then no protocol error.
@@ -52,13 +52,13 @@ struct Slot {
     is_provisional: bool,
 }
 
-impl Window {
+impl SendWindow {
     /// Resumes the stored exchanges, and repeats their PUBRELs.
     pub(super) fn new(
         stored: Vec<InFlightPublish>,
         state: PacketIdState,
         header: &SessionHeader,
-        home: SessionHome,
+        home: SessionLocation,
         size: u16,
         saver: &mut SaveScheduler,
     ) -> Self {
@@ -82,7 +82,7 @@ impl Window {
             has_extra_releases: slots.iter().any(|it| it.is_sent),
             slots,
             size: size.into(),
-            ids: PacketIds::new(is_lasting.then_some(home), state, header.connection),
+            ids: PacketIdAllocator::new(is_lasting.then_some(home), state, header.connection),
             held: HeldIds::Known,
         };
 

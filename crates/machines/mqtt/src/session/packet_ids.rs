@@ -20,20 +20,20 @@ const LAST_SLOT: u16 = 4095;
 
 /// The coordinator that stores a session.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SessionHome {
+pub enum SessionLocation {
     Cluster,
     /// The local log of a node.
     Node(Slot),
 }
 
 #[derive(Debug)]
-pub(super) struct PacketIds {
+pub(super) struct PacketIdAllocator {
     exact: RangeInclusive<u16>,
     last_exact: u16,
     last_common: u16,
 }
 
-impl SessionHome {
+impl SessionLocation {
     /// Returns true if a stored session in `state` lists every id from this coordinator's range that its client may
     /// hold.
     pub(super) fn knows_held_ids(self, state: PacketIdState) -> bool {
@@ -61,11 +61,11 @@ impl SessionHome {
     }
 }
 
-impl PacketIds {
+impl PacketIdAllocator {
     /// Creates the id allocator of a connection. `home` is the coordinator that stores the session, or `None` for a
     /// session that ends with its connection.
     pub(super) fn new(
-        home: Option<SessionHome>,
+        home: Option<SessionLocation>,
         state: PacketIdState,
         connection: ConnectionId,
     ) -> Self {
@@ -77,7 +77,7 @@ impl PacketIds {
             _ => connection.seed() as u16 % FIRST_NODE_ID,
         };
         Self {
-            exact: home.map_or(COMMON_IDS, SessionHome::ids),
+            exact: home.map_or(COMMON_IDS, SessionLocation::ids),
             last_exact: 0,
             last_common: last_id.clamp(WINDOW_MAX, *COMMON_IDS.end()),
         }

@@ -19,7 +19,7 @@ use sorted::{SortedMap, SortedSet};
 
 use crate::fanout::is_before;
 use crate::{
-    Filter, MemoryMeter, Position, RetainedCopy, RetainedReplay, SharedMessage, Subscription,
+    Filter, MemoryMeter, Position, RetainedReplay, RetainedVersion, SharedMessage, Subscription,
 };
 
 /// The maximum time by which a message may be stored after its copy in the companion. It is the time that a publish
@@ -49,7 +49,7 @@ pub(super) struct SentValues {
 
 #[derive(Debug)]
 struct SentValue {
-    copy: RetainedCopy,
+    copy: RetainedVersion,
     source: Source,
 }
 
@@ -94,7 +94,7 @@ impl SentValues {
         entry: &SharedMessage,
         subscription: &Subscription,
     ) -> bool {
-        let copy = RetainedCopy {
+        let copy = RetainedVersion {
             partition: entry.position.partition,
             offset: entry.position.offset,
             timestamp: entry.timestamp,
@@ -162,7 +162,7 @@ impl SentValues {
     fn is_replaced(
         &self,
         entry: &SharedMessage,
-        copy: RetainedCopy,
+        copy: RetainedVersion,
         subscriptions: &SortedMap<Filter, Arc<Subscription>>,
     ) -> bool {
         let name = &entry.message.name;
@@ -198,7 +198,7 @@ impl SentValues {
     }
 
     /// Remembers a sent value, provided that the node has ample memory.
-    fn remember(&mut self, entry: &SharedMessage, copy: RetainedCopy, source: Source) {
+    fn remember(&mut self, entry: &SharedMessage, copy: RetainedVersion, source: Source) {
         let name = &entry.message.name;
         if entry.meter.is_ample()
             && !entry.meter.is_overdraft()

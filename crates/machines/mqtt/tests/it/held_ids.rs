@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use model::{Instant, Record, Slot};
 use mqtt::coordinator::Request;
-use mqtt::session::{InboundPacket, Input, Options, OutboundPacket, Output, Session, SessionHome};
+use mqtt::session::{
+    InboundPacket, Input, Options, OutboundPacket, Output, Session, SessionLocation,
+};
 use mqtt::{
     ConnectionId, Delivery, DeliveryOptions, MemoryMeter, PacketId, PacketIdState, Position, Qos,
     SessionUpdate, SharedMessage, SubscriptionChange,
@@ -18,7 +20,7 @@ use crate::log::{Log, cursor};
 /// A coordinator, and the number of its connections so far.
 struct Site {
     host: Host,
-    home: SessionHome,
+    home: SessionLocation,
     connections: u64,
 }
 
@@ -44,16 +46,16 @@ enum Loss {
 
 const LOSSES: [Loss; 4] = [Loss::None, Loss::ToClient, Loss::FromClient, Loss::Receipts];
 
-const HOMES: [SessionHome; 4] = [
-    SessionHome::Cluster,
-    SessionHome::Node(Slot(0)),
-    SessionHome::Node(Slot(4094)),
-    SessionHome::Node(Slot(9000)),
+const HOMES: [SessionLocation; 4] = [
+    SessionLocation::Cluster,
+    SessionLocation::Node(Slot(0)),
+    SessionLocation::Node(Slot(4094)),
+    SessionLocation::Node(Slot(9000)),
 ];
 
 impl Site {
     /// Returns a site where the client has subscribed.
-    fn new(home: SessionHome) -> Self {
+    fn new(home: SessionLocation) -> Self {
         let mut host = Host::new(1);
         let id = connection(1, 0);
         host.connect(connect(id, 100, None));
@@ -90,7 +92,7 @@ impl Site {
     }
 
     /// Returns the site that has got this one's session in its final state.
-    fn hand_over(&self, to: SessionHome) -> Self {
+    fn hand_over(&self, to: SessionLocation) -> Self {
         let state = match self.host.session().unwrap().progress.packet_ids {
             PacketIdState::Unknown => PacketIdState::Unknown,
             _ => PacketIdState::Inherited,
@@ -207,16 +209,19 @@ impl Client {
         self.log.end().positions()[0].1.get()
     }
 
-    fn expect_all(&self, case: (SessionHome, SessionHome)) {
+    fn expect_all(&self, case: (SessionLocation, SessionLocation)) {
         let published = self.published();
         let missing = Vec::from_iter((0..published).filter(|it| !self.received.contains(it)));
         assert_eq!(missing, [0; 0], "{case:?}");
     }
 }
 
-fn pairs() -> impl Iterator<Item = (SessionHome, SessionHome)> {
+fn pairs() -> impl Iterator<Item = (SessionLocation, SessionLocation)> {
     let all = HOMES.into_iter().flat_map(|a| HOMES.map(|b| (a, b)));
-    let late = (SessionHome::Node(Slot(4095)), SessionHome::Node(Slot(9000)));
+    let late = (
+        SessionLocation::Node(Slot(4095)),
+        SessionLocation::Node(Slot(9000)),
+    );
     all.filter(|(a, b)| a != b).chain([late])
 }
 
@@ -265,7 +270,7 @@ fn an_imported_session_releases_the_ids_that_its_predecessor_has_left() {
 fn an_imported_session_delivers_exactly_once_after_its_first_receipt() {
     let mut client = Client::new();
     let mut site = Site::new(HOMES[1]);
-    site.import(&Site::new(SessionHome::Cluster));
+    site.import(&Site::new(SessionLocation::Cluster));
     client.visit(&mut site, 1, Loss::None);
     client.visit(&mut site, 2, Loss::FromClient);
     client.visit(&mut site, 0, Loss::None);
@@ -280,7 +285,7 @@ fn a_session_that_is_handed_over_delivers_exactly_once() {
         client.is_terse = false;
         for (slot, loss) in [(1, first), (0, second), (2, first), (1, Loss::None)] {
             client.visit(&mut site, 3, loss);
-            site = site.hand_over(SessionHome::Node(Slot(slot)));
+            site = site.hand_over(SessionLocation::Node(Slot(slot)));
         }
         // No message is published during a connection whose resends wait for a release.
         let published = client.published();

@@ -7,15 +7,15 @@ use mqtt::coordinator::{
     StateRecord, WriteId,
 };
 use mqtt::presence::{
-    Annotation, Cause, ConnectionInfo, Disconnect, Endpoint, Event, EventQueue, Presence, Protocol,
-    Reason,
+    Annotation, ConnectionInfo, Disconnect, Endpoint, Event, EventQueue, PresenceTable, Protocol,
+    Reason, WriteCause,
 };
 
 use crate::fixtures::{CLIENT, connect, owner, time};
 
 struct Observer {
     machine: Coordinator,
-    presence: Presence,
+    presence: PresenceTable,
     log: Vec<(StateRecord, ConnectionInfo)>,
     events: Vec<Event>,
 }
@@ -24,13 +24,13 @@ impl Observer {
     fn new() -> Self {
         Self {
             machine: Coordinator::new(SessionTable::default(), owner(0), time(0)),
-            presence: Presence::default(),
+            presence: PresenceTable::default(),
             log: Vec::new(),
             events: Vec::new(),
         }
     }
 
-    fn feed(&mut self, input: Input, cause: &Cause) {
+    fn feed(&mut self, input: Input, cause: &WriteCause) {
         self.machine.handle(time(5), input);
         while let Some(output) = self.machine.poll() {
             let Output::Persist(_, records) = output else {
@@ -46,7 +46,7 @@ impl Observer {
     }
 
     fn call(&mut self, request: Request, info: ConnectionInfo) {
-        let cause = Cause::request(&request, info);
+        let cause = WriteCause::request(&request, info);
         self.feed(Input::Request(CallId(0), request), &cause);
     }
 
@@ -112,7 +112,7 @@ fn each_connection_ends_before_the_next_begins() {
         observer.connect(3, expiry);
         for _ in 0..20 {
             let down = vec![NodeId(3)];
-            observer.feed(Input::Round { down }, &Cause::timer());
+            observer.feed(Input::Round { down }, &WriteCause::timer());
         }
         let summary = |it: &Event| (it.endpoint.unwrap().keep_alive_seconds, it.reason);
         let expected = [
@@ -129,9 +129,9 @@ fn each_connection_ends_before_the_next_begins() {
         );
         assert_eq!(observer.presence.offline(), usize::from(expiry > 0));
 
-        let mut replayed = Presence::default();
+        let mut replayed = PresenceTable::default();
         let events = observer.log.iter().flat_map(|(record, info)| {
-            let change = replayed.apply(record, &Cause::stored(*info), time(0));
+            let change = replayed.apply(record, &WriteCause::stored(*info), time(0));
             change.ended.into_iter().chain(change.began)
         });
         assert_eq!(Vec::from_iter(events), observer.events);

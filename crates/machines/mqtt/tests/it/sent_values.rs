@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use model::{Delivered, Instant, Offset, PartitionIndex};
 use mqtt::session::{
-    InboundPacket, Input, Options, OutboundPacket, Output, RetainHandling, Session, SessionHome,
-    SubscriptionRequest,
+    InboundPacket, Input, Options, OutboundPacket, Output, RetainHandling, Session,
+    SessionLocation, SubscriptionRequest,
 };
 use mqtt::{
-    Delivery, DeliveryOptions, Filter, MemoryMeter, Message, PacketId, RetainedCopy,
-    RetainedReplay, SharedMessage, StoredSession, Subscription, SubscriptionOptions,
+    Delivery, DeliveryOptions, Filter, MemoryMeter, Message, PacketId, RetainedReplay,
+    RetainedVersion, SharedMessage, StoredSession, Subscription, SubscriptionOptions,
 };
 
 use crate::fixtures::{Host, connect, connection, message, time, topic};
@@ -62,7 +62,7 @@ impl Client {
         let mut stored = host.session().unwrap().clone();
         edit(&mut stored);
         Self {
-            session: Session::new(Instant::ZERO, stored, SessionHome::Cluster, options),
+            session: Session::new(Instant::ZERO, stored, SessionLocation::Cluster, options),
             meter: MemoryMeter::new(1 << 20),
             now: Instant::ZERO,
             received: Vec::new(),
@@ -117,7 +117,7 @@ impl Client {
 
     fn entry(&self, value: Value) -> Arc<SharedMessage> {
         let (partition, offset, second) = value;
-        let copy = RetainedCopy {
+        let copy = RetainedVersion {
             partition: PartitionIndex(partition),
             offset: Offset::new(offset).unwrap(),
             timestamp: time(second),

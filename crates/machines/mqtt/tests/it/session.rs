@@ -3,8 +3,8 @@
 use model::{Instant, Slot};
 use mqtt::coordinator::{Reply, Request};
 use mqtt::session::{
-    InboundPacket, Input, Options, OutboundPacket, Output, RetainHandling, Session, SessionHome,
-    SubscriptionRequest,
+    InboundPacket, Input, Options, OutboundPacket, Output, RetainHandling, Session,
+    SessionLocation, SubscriptionRequest,
 };
 use mqtt::{
     DeliveryOptions, InFlightPublish, Message, PacketId, PacketIdState, Position, PublishStage,
@@ -17,10 +17,10 @@ use crate::log::{cursor, link_id};
 const CLIENT_BYTES: usize = 65_000;
 
 fn resume(progress: SessionProgress) -> Session {
-    resume_at(SessionHome::Cluster, progress)
+    resume_at(SessionLocation::Cluster, progress)
 }
 
-fn resume_at(home: SessionHome, progress: SessionProgress) -> Session {
+fn resume_at(home: SessionLocation, progress: SessionProgress) -> Session {
     let mut host = Host::new(1);
     host.connect(connect(connection(1, 1), 100, None));
     let mut stored = host.session().unwrap().clone();
@@ -92,15 +92,15 @@ fn each_open_exchange_counts_once_against_the_receive_maximum() {
 
 #[test]
 fn an_id_whose_release_went_to_another_coordinator_does_not_hide_a_new_message() {
-    let node = SessionHome::Node(Slot(1));
+    let node = SessionLocation::Node(Slot(1));
     let imported = PacketIdState::Unknown;
     let known = PacketIdState::Known(id(1));
     // The home, the state of the ids, the DUP flag, and whether the message is new.
     let rows = [
         (node, known, false, true),
         (node, known, true, false),
-        (SessionHome::Cluster, imported, false, true),
-        (SessionHome::Cluster, known, false, false),
+        (SessionLocation::Cluster, imported, false, true),
+        (SessionLocation::Cluster, known, false, false),
     ];
     for (home, packet_ids, is_resend, is_new) in rows {
         let progress = SessionProgress {
@@ -126,7 +126,7 @@ fn an_id_whose_release_went_to_another_coordinator_does_not_hide_a_new_message()
 
 #[test]
 fn a_resend_with_a_stored_id_is_a_repeat_only_if_it_is_the_same_message() {
-    let home = SessionHome::Node(Slot(1));
+    let home = SessionLocation::Node(Slot(1));
     let exact = |name: &str, payload: &'static str| Message {
         qos: Qos::ExactlyOnce,
         payload: payload.into(),

@@ -50,7 +50,7 @@ impl Layout {
         if !self.nodes.iter().any(&ends) {
             return None;
         }
-        let mut search = Search::new(self.nodes.len(), starts);
+        let mut search = PathSearch::new(self.nodes.len(), starts);
         while let Some(node) = search.nearest() {
             if search.reached[node].by.is_some() && ends(&self.nodes[node]) {
                 return Some(search.steps_to(node));
@@ -80,7 +80,7 @@ impl Layout {
     }
 }
 
-struct Search {
+struct PathSearch {
     reached: Vec<BestPath>,
 }
 
@@ -94,7 +94,7 @@ struct BestPath {
     done: bool,
 }
 
-impl Search {
+impl PathSearch {
     fn new(nodes: usize, starts: &[usize]) -> Self {
         let far = BestPath {
             at: (usize::MAX, usize::MAX),

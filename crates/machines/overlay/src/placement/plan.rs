@@ -38,7 +38,7 @@ pub fn plan(
     if copies == 0 {
         return lost(present);
     }
-    let mut plan = Plan::new(present, copies, &members);
+    let mut plan = MovePlanner::new(present, copies, &members);
     plan.pick_leaders(&members);
     // This cannot fail: room is unlimited, and there are at least `copies` members.
     let _filled = plan.layout.fill(&plan.keys);
@@ -67,13 +67,13 @@ fn lost(present: &[(PartitionId, Vec<NodeId>)]) -> Vec<ReplicaMove> {
     .collect()
 }
 
-struct Plan {
+struct MovePlanner {
     layout: Layout,
     /// The hash of each partition.
     keys: Vec<u64>,
 }
 
-impl Plan {
+impl MovePlanner {
     fn new(
         present: &[(PartitionId, Vec<NodeId>)],
         copies: usize,

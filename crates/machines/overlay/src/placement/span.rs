@@ -20,7 +20,7 @@ pub(super) struct ShareRange {
 /// between two remaining nodes.
 pub(super) fn spans(sizes: &[usize], partitions: usize, copies: usize) -> Vec<ShareRange> {
     let racks = sizes.iter().filter(|size| **size > 0).count();
-    let limits = sizes.iter().map(|nodes| Limits {
+    let limits = sizes.iter().map(|nodes| RackLimits {
         nodes: *nodes,
         lowest: partitions.saturating_mul(usize::from(racks <= copies && *nodes > 0)),
         highest: partitions.saturating_mul((copies.saturating_sub(racks) + 1).min(*nodes)),
@@ -38,13 +38,13 @@ pub(super) fn spans(sizes: &[usize], partitions: usize, copies: usize) -> Vec<Sh
 
 /// The bounds on the total number of replicas in one rack.
 #[derive(Debug, Clone, Copy)]
-struct Limits {
+struct RackLimits {
     nodes: usize,
     lowest: usize,
     highest: usize,
 }
 
-impl Limits {
+impl RackLimits {
     /// Returns the rack's total if each node has `level` replicas, clamped to the bounds.
     fn at(self, level: usize) -> usize {
         let wanted = self.nodes.saturating_mul(level);
@@ -53,7 +53,7 @@ impl Limits {
 }
 
 /// Returns the highest level that needs at most `copies` replicas in total.
-fn level(racks: &[Limits], partitions: usize, copies: usize) -> usize {
+fn level(racks: &[RackLimits], partitions: usize, copies: usize) -> usize {
     let mut low = 0;
     let mut high = partitions;
     while low < high {
@@ -67,7 +67,7 @@ fn level(racks: &[Limits], partitions: usize, copies: usize) -> usize {
     low
 }
 
-fn taken(racks: &[Limits], level: usize) -> usize {
+fn taken(racks: &[RackLimits], level: usize) -> usize {
     let taken = racks.iter().map(|rack| rack.at(level));
     taken.fold(0, usize::saturating_add)
 }

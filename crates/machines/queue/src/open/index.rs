@@ -10,7 +10,7 @@ use crate::dense::DenseSet;
 use crate::{KeyHash, MessageNumber, MessageState, StateCounts};
 
 #[derive(Debug, Default)]
-pub(super) struct Index {
+pub(super) struct StatusIndex {
     pub(super) key_order: bool,
     pub(super) counts: StateCounts,
     /// The first message of each ready run, except for runs whose records are `unreadable`.
@@ -44,7 +44,7 @@ pub(super) enum Rank {
     Queued,
 }
 
-impl Index {
+impl StatusIndex {
     /// Indexes a run. A message that joins its key's line is blocked until `advance_line` finds it at the head.
     pub(super) fn add(&mut self, number: MessageNumber, run: &mut Run) {
         let place = self.place(number, run);

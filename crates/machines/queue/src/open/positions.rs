@@ -10,7 +10,7 @@ use super::{FIRST, LAST};
 use crate::{DenseMap, MessageNumber};
 
 #[derive(Debug, Default)]
-pub(super) struct Positions {
+pub(super) struct OffsetIndex {
     /// The oldest message at each offset.
     oldest: DenseMap<Offset, MessageNumber>,
     /// Additional messages at offsets that already have a message. They exist only if the same record of the failed
@@ -18,7 +18,7 @@ pub(super) struct Positions {
     repeats: SortedSet<(Offset, MessageNumber)>,
 }
 
-impl Positions {
+impl OffsetIndex {
     pub(super) fn len(&self) -> usize {
         self.oldest.len() + self.repeats.len()
     }
@@ -76,7 +76,7 @@ mod tests {
     proptest! {
         #[test]
         fn messages_may_share_an_offset(steps in vec((0..3_u64, 0..4_u64), 0..40)) {
-            let mut positions = Positions::default();
+            let mut positions = OffsetIndex::default();
             let mut expected = SortedSet::new();
             for (offset, number) in steps {
                 let offset = Offset::new(offset).unwrap();

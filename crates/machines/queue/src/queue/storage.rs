@@ -12,7 +12,7 @@ use model::Instant;
 use wire::Cursor;
 
 use super::{Cursors, Queue};
-use crate::record::{Change, Changes, Source};
+use crate::record::{Change, ChangeCollector, Source};
 use crate::{
     CallId, Error, GrantedLease, MessageNumber, MessageState, Output, QueueReply, Record,
     ShareGroupConfig,
@@ -25,7 +25,7 @@ const MESSAGES_PER_RETRY_MS: u64 = 500;
 type Reply = (CallId, QueueReply);
 
 #[derive(Debug)]
-pub(super) struct Storage {
+pub(super) struct WriteState {
     /// The number of the latest write. The next two fields hold the values that this write stored.
     write: u64,
     written_next: MessageNumber,
@@ -50,7 +50,7 @@ enum RequiredWrite {
     Snapshot,
 }
 
-impl Storage {
+impl WriteState {
     pub(super) const fn new(
         write: u64,
         next: MessageNumber,
@@ -204,7 +204,7 @@ impl Queue {
         let parked = |number| Change::Parked(number, self.open.parked().get(&number).copied());
         changes.extend(ranges.into_iter().map(parked));
 
-        let mut changes = Changes {
+        let mut changes = ChangeCollector {
             list: changes,
             has_runs: self.sharing.is_some(),
         };
@@ -230,7 +230,7 @@ impl Queue {
         Record::split(self.storage.write, is_snapshot, changes.list)
     }
 
-    fn add_states(&self, numbers: Range<MessageNumber>, changes: &mut Changes) {
+    fn add_states(&self, numbers: Range<MessageNumber>, changes: &mut ChangeCollector) {
         let mut next = numbers.start;
         let runs = self.open.runs_since(next);
         for (first, run) in runs.take_while(|(first, _)| *first < numbers.end) {
@@ -251,7 +251,7 @@ impl Queue {
         self.add_closed(next..numbers.end, changes);
     }
 
-    fn add_closed(&self, numbers: Range<MessageNumber>, changes: &mut Changes) {
+    fn add_closed(&self, numbers: Range<MessageNumber>, changes: &mut ChangeCollector) {
         if !numbers.is_empty() {
             changes.add_closed(numbers.clone());
             changes.list.extend(self.superseded.entries_in(numbers));

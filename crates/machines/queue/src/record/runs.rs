@@ -16,7 +16,7 @@ use crate::{KeyHash, Message, MessageNumber};
 const OPENED_RUN_MAX: usize = 32;
 
 #[derive(Debug)]
-pub(crate) struct Changes {
+pub(crate) struct ChangeCollector {
     pub(crate) list: Vec<Change>,
     /// True to merge the changes of consecutive messages into runs. Nodes below command version 19 cannot read runs,
     /// so only share groups use them: they require that version anyway.
@@ -47,7 +47,7 @@ pub(crate) struct NumberRun {
     pub(super) count: u64,
 }
 
-impl Changes {
+impl ChangeCollector {
     pub(crate) fn add_opened(&mut self, number: MessageNumber, message: &Message) {
         if !self.has_runs {
             return self.list.push(Change::Opened(number, *message));

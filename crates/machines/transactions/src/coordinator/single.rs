@@ -14,8 +14,8 @@ use super::Coordinator;
 use super::requests::RequestOutcome;
 use crate::limits::{PARTICIPANTS_MAX, REQUEST_TIMEOUT};
 use crate::{
-    BeginRequest, Error, Participant, Phase, Reply, SingleRequest, StateRecord, TransactionalId,
-    TransactionalIdState,
+    BeginRequest, Error, Participant, Phase, Reply, SingleRequestTransaction, StateRecord,
+    TransactionalId, TransactionalIdState,
 };
 
 impl Coordinator {
@@ -53,7 +53,7 @@ impl Coordinator {
             (Phase::Open, None) => self.decide(id, state, Outcome::Abort),
             (Phase::Open, Some(receipts)) => {
                 let receipts = receipts.to_vec();
-                self.store_request(id, SingleRequest { receipts, ..*known });
+                self.store_request(id, SingleRequestTransaction { receipts, ..*known });
                 self.decide(id, state, Outcome::Commit);
             }
             (Phase::Ending(Outcome::Commit), _) => {}
@@ -75,13 +75,17 @@ impl Coordinator {
         }
     }
 
-    pub(crate) fn set_request(&mut self, id: &TransactionalId, request: Option<SingleRequest>) {
-        self.id_bytes += request.as_ref().map_or(0, SingleRequest::bytes);
+    pub(crate) fn set_request(
+        &mut self,
+        id: &TransactionalId,
+        request: Option<SingleRequestTransaction>,
+    ) {
+        self.id_bytes += request.as_ref().map_or(0, SingleRequestTransaction::bytes);
         let before = match request {
             Some(request) => self.requests.insert(id.clone(), request),
             None => self.requests.remove(id),
         };
-        self.id_bytes -= before.as_ref().map_or(0, SingleRequest::bytes);
+        self.id_bytes -= before.as_ref().map_or(0, SingleRequestTransaction::bytes);
     }
 
     fn open_for(
@@ -111,7 +115,7 @@ impl Coordinator {
             target: target.clone(),
             producer: producer.id,
         });
-        let request = SingleRequest {
+        let request = SingleRequestTransaction {
             digest: begin.digest,
             attempt: begin.attempt,
             receipts: Vec::new(),
@@ -124,7 +128,7 @@ impl Coordinator {
     }
 
     /// Updates a request in memory, and queues its record. The next `store` writes that record before the id's state.
-    fn store_request(&mut self, id: &TransactionalId, request: SingleRequest) {
+    fn store_request(&mut self, id: &TransactionalId, request: SingleRequestTransaction) {
         self.set_request(id, Some(request.clone()));
         let id = id.clone();
         self.unwritten.push(StateRecord::Request { id, request });

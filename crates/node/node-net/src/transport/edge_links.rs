@@ -10,7 +10,7 @@ use peer::Rejection;
 use peer::{CallError, SentFlag, Service, ServiceLane};
 use tasks::join_all;
 
-use super::Links;
+use super::PeerLinks;
 
 const PING_TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of round-trip times that are added to [`PING_TIMEOUT`], because a ping may need a new connection.
@@ -26,7 +26,7 @@ pub(crate) struct LinkState {
     pub since_wall: Timestamp,
 }
 
-impl Links {
+impl PeerLinks {
     pub fn is_edge(&self) -> bool {
         self.0.state.is_edge()
     }

@@ -14,11 +14,11 @@ use catalog::RaftId;
 use control::{Control, Network, NetworkError};
 use futures_util::future::{BoxFuture, FutureExt as _, Shared};
 use model::{BootId, NodeId};
-use peer::{CallError, Caller, DeliveryState, Service, Services};
+use peer::{CallError, CallHandler, Caller, DeliveryState, Service};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
-use super::{CatalogAdmission, Links};
+use super::{CatalogAdmission, PeerLinks};
 
 /// The broker's handles, which become available once the broker has opened. Fails if the node fails to start.
 pub type PendingBroker = Shared<oneshot::Receiver<(RpcDispatcher, ClusterMonitor)>>;
@@ -34,7 +34,7 @@ pub trait JoinService: Send + Sync {
 /// Dispatches calls by service. An empty response means that the call was not handled.
 struct Router {
     control: Control,
-    links: Links,
+    links: PeerLinks,
     join: Box<dyn JoinService>,
     broker: PendingBroker,
 }
@@ -44,7 +44,7 @@ struct Router {
 pub fn serve(
     listener: Option<TcpListener>,
     control: &Control,
-    links: &Links,
+    links: &PeerLinks,
     join: Box<dyn JoinService>,
 ) -> Result<oneshot::Sender<(RpcDispatcher, ClusterMonitor)>, peer::StartError> {
     let (opened, broker) = oneshot::channel();
@@ -63,7 +63,7 @@ pub fn serve(
     Ok(opened)
 }
 
-impl Services for Router {
+impl CallHandler for Router {
     fn handle(&self, from: Caller, service: Service, body: Bytes) -> BoxFuture<'_, Bytes> {
         Box::pin(async move {
             match (service, from.node()) {
@@ -122,7 +122,7 @@ impl fmt::Debug for Router {
     }
 }
 
-impl Network for Links {
+impl Network for PeerLinks {
     fn call(
         &self,
         to: RaftId,

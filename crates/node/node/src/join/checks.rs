@@ -8,7 +8,7 @@
 use catalog::{Node, PeerIdentity};
 use control::Control;
 use model::{BootId, ClusterId, NodeId};
-use node_net::transport::{Links, is_final};
+use node_net::transport::{PeerLinks, is_final};
 use peer::{RejectingSide, Rejection, RejectionCode};
 use sorted::SortedSet;
 
@@ -95,7 +95,7 @@ pub(super) fn check_accepted<'a>(
 /// but they may be the outdated ones, having missed a restore of the cluster.
 pub(super) fn ignored_refusals(
     control: &Control,
-    links: &Links,
+    links: &PeerLinks,
     responses: &[(Result<ProbeResponse, ProbeError>, PeerAddress)],
 ) -> SortedSet<String> {
     let refusals = responses

@@ -13,7 +13,7 @@ use redact::escape::escaped;
 use super::defaults;
 use super::id_offer::{IdOffer, IdRequest};
 use super::messages::{MessageError, ProbeRequest, ProbeResponse, decode_joined, encode_join};
-use super::peer_ports::PeerPorts;
+use super::peer_ports::PeerPortCache;
 use super::search::{JoinTransport, ProbeFailure};
 use crate::{PeerAddress, StartError};
 
@@ -26,7 +26,7 @@ pub(crate) struct JoinClient {
     pub peers: Peers,
     /// Translates the address of a client port to that of the peer port. This is done for each call, because the
     /// addresses that new nodes report to each other are not translated.
-    pub ports: PeerPorts,
+    pub ports: PeerPortCache,
     pub probe_request: ProbeRequest,
     pub registration: Registration,
     /// Set if the id in `registration` comes only from the order of the peers file, so that the members must be asked

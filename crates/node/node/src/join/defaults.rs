@@ -9,7 +9,7 @@ use catalog::TopicSettings;
 use model::{Mode, NodeId};
 
 use super::client::ask_for_defaults;
-use super::{Join, PROBE_INTERVAL};
+use super::{ClusterJoin, PROBE_INTERVAL};
 
 /// The complete request. It is sent to the `Discover` service, which also handles probes. Releases before 0.4.0 treat
 /// it as a probe of an unknown version, and send an empty response.
@@ -65,7 +65,7 @@ impl TopicDefaults {
     }
 }
 
-impl Join {
+impl ClusterJoin {
     /// Warns if this hub's topic defaults differ from those of the first other hub that responds. Comparing with one
     /// hub is enough, because every hub makes this comparison at startup.
     pub(crate) async fn warn_of_other_defaults(&self) {

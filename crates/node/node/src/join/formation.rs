@@ -38,14 +38,14 @@ impl Candidate {
 
 /// One configured peer, host name or discovery service, and the addresses that it resolves to.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct SourceEntry {
+pub(crate) struct ResolvedSource {
     /// The entry as configured, for messages.
     pub written: String,
     /// The addresses, or the reason why the lookup failed.
     pub addresses: Result<Vec<PeerAddress>, String>,
 }
 
-impl SourceEntry {
+impl ResolvedSource {
     fn addresses(&self) -> impl Iterator<Item = PeerAddress> {
         self.addresses.iter().flatten().cloned()
     }
@@ -55,7 +55,7 @@ impl SourceEntry {
 pub(crate) enum Input {
     Tick,
     /// The latest lookup of the configured peers.
-    Listed(Vec<SourceEntry>),
+    Listed(Vec<ResolvedSource>),
     Responded(PeerAddress, ProbeResponse),
     /// The peer did not respond, or could not accept the join request yet.
     Silent(PeerAddress, String),
@@ -91,7 +91,7 @@ pub(crate) struct ClusterFormation {
     me: Candidate,
     address: PeerAddress,
     rules: FormationRules,
-    list: Option<Vec<SourceEntry>>,
+    list: Option<Vec<ResolvedSource>>,
     peers: SortedMap<PeerAddress, Peer>,
     probes: Vec<PeerAddress>,
     now: Instant,
@@ -271,9 +271,9 @@ impl ClusterFormation {
         self.has_met_a_member || peers.any(|peer| matches!(peer.state, PeerState::Refusal(_)))
     }
 
-    fn on_list(&mut self, list: Vec<SourceEntry>) {
+    fn on_list(&mut self, list: Vec<ResolvedSource>) {
         let addresses: SortedSet<PeerAddress> =
-            list.iter().flat_map(SourceEntry::addresses).collect();
+            list.iter().flat_map(ResolvedSource::addresses).collect();
         self.list = Some(list);
         addresses.into_iter().for_each(|a| self.learn(a));
         self.prune_peers();
@@ -368,7 +368,8 @@ impl ClusterFormation {
     /// reported by a peer that is kept.
     fn prune_peers(&mut self) {
         let listed = self.list.iter().flatten();
-        let mut named: SortedSet<PeerAddress> = listed.flat_map(SourceEntry::addresses).collect();
+        let mut named: SortedSet<PeerAddress> =
+            listed.flat_map(ResolvedSource::addresses).collect();
         let probed = self.peers.iter().filter(|(_, p)| p.probed_us.is_some());
         named.extend(probed.map(|(address, _)| address.clone()));
         let mut pending: Vec<PeerAddress> = named.iter().cloned().collect();

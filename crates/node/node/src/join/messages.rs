@@ -1,4 +1,4 @@
-//! The request and response bodies of the peer services `Discover` (probes) and `Join`.
+//! The request and response bodies of the peer services `Discover` (probes) and `ClusterJoin`.
 //!
 //! Numbers are big-endian. A text is a `u16` byte length followed by UTF-8. An optional id is the byte 0, or the byte 1
 //! followed by a `u16`.

@@ -16,9 +16,9 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A cache of port lookups: whether each configured address is a peer port or a client port.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct PeerPorts(Arc<Mutex<SortedMap<SocketAddr, PortKind>>>);
+pub(crate) struct PeerPortCache(Arc<Mutex<SortedMap<SocketAddr, PortKind>>>);
 
-impl PeerPorts {
+impl PeerPortCache {
     /// Translates a client address to its node's peer address. Returns the address unchanged if it is not identified as
     /// a client address within `wait`.
     pub(super) async fn translate(

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::checks::{DuplicateProcess, check_accepted, ignored_refusals, missed_recovery};
 use super::client::{ProbeError, probe};
 use super::messages::{ProbeResponse, Stage};
-use super::{ANNOUNCE_INTERVAL, CLAIM_TIMEOUT, Join, PROBE_INTERVAL};
+use super::{ANNOUNCE_INTERVAL, CLAIM_TIMEOUT, ClusterJoin, PROBE_INTERVAL};
 use crate::PeerAddress;
 use crate::error::{Result, StartError};
 
@@ -25,7 +25,7 @@ const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 /// used in the next round.
 const PORT_LOOKUP_WAIT: Duration = Duration::from_millis(250);
 
-impl Join {
+impl ClusterJoin {
     /// Repeatedly announces this node's address and learns those of its peers. Returns only if the node is rejected.
     pub(super) async fn announce(&self) -> StartError {
         let mut reported = SortedSet::new();

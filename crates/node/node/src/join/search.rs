@@ -14,7 +14,7 @@ use redact::escape::escaped;
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
-use super::formation::{ClusterFormation, FormationRules, Input, Output, SourceEntry};
+use super::formation::{ClusterFormation, FormationRules, Input, Output, ResolvedSource};
 use super::messages::{ProbeRequest, ProbeResponse};
 use super::sources::PeerSources;
 use crate::PeerAddress;
@@ -48,7 +48,7 @@ pub(crate) enum SearchOutcome {
     Joined(RegistrationOutcome),
 }
 
-/// The state machine, shared between the [`Search`] and the service that responds to probes.
+/// The state machine, shared between the [`ClusterSearch`] and the service that responds to probes.
 #[derive(Debug)]
 pub(crate) struct SharedFormation {
     formation: Mutex<ClusterFormation>,
@@ -100,7 +100,7 @@ impl SharedFormation {
     }
 }
 
-pub(crate) struct Search {
+pub(crate) struct ClusterSearch {
     seeker: Arc<SharedFormation>,
     transport: Arc<dyn JoinTransport>,
     sources: PeerSources,
@@ -108,7 +108,7 @@ pub(crate) struct Search {
     reported: String,
 }
 
-impl Search {
+impl ClusterSearch {
     pub(crate) fn new(
         seeker: Arc<SharedFormation>,
         transport: Arc<dyn JoinTransport>,
@@ -214,7 +214,7 @@ impl Search {
     }
 }
 
-fn lookups(sources: PeerSources) -> impl futures_util::Stream<Item = Vec<SourceEntry>> {
+fn lookups(sources: PeerSources) -> impl futures_util::Stream<Item = Vec<ResolvedSource>> {
     futures_util::stream::unfold((sources, false), async |(sources, is_repeat)| {
         if is_repeat {
             tokio::time::sleep(LOOKUP_INTERVAL).await;
@@ -271,7 +271,7 @@ mod tests {
 
     const LIST: [&str; 3] = ["192.0.2.0:1", "192.0.2.1:1", "192.0.2.2:1"];
 
-    fn search(network: &Arc<Network>, n: u8) -> Search {
+    fn search(network: &Arc<Network>, n: u8) -> ClusterSearch {
         let list: Vec<PeerAddress> = LIST.iter().map(|text| text.parse().unwrap()).collect();
         let me = Candidate {
             wanted: Some(NodeId(u16::from(n))),
@@ -296,7 +296,7 @@ mod tests {
             discovery: None,
         };
         let transport = Arc::new(MemoryTransport(Arc::clone(network)));
-        Search::new(seeker, transport, sources)
+        ClusterSearch::new(seeker, transport, sources)
     }
 
     #[tokio::test]

@@ -7,18 +7,18 @@ use catalog::Registration;
 use control::{Control, JoinFailure, JoinResult, JoiningNode};
 use futures_util::future::BoxFuture;
 use model::{ClusterId, NodeId};
-use node_net::transport::Links;
+use node_net::transport::PeerLinks;
 use node_net::transport::services::{JoinService, PendingBroker};
 use peer::{Caller, Release};
 
 use super::defaults::{self, TopicDefaults};
 use super::id_offer::IdRequest;
 use super::messages::{Candidate, ProbeRequest, ProbeResponse, Stage, decode_join, encode_joined};
-use super::{Join, SharedFormation};
+use super::{ClusterJoin, SharedFormation};
 
 pub(crate) struct JoinResponder {
     control: Control,
-    links: Links,
+    links: PeerLinks,
     defaults: TopicDefaults,
     /// Responds to probes until this node is a member.
     formation: Option<Arc<SharedFormation>>,
@@ -46,7 +46,7 @@ impl JoinService for JoinResponder {
 }
 
 impl JoinResponder {
-    pub(crate) fn new(join: &Join) -> Self {
+    pub(crate) fn new(join: &ClusterJoin) -> Self {
         Self {
             control: join.control.clone(),
             links: join.links.clone(),

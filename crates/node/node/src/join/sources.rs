@@ -6,7 +6,7 @@ use std::time::Duration;
 use peer::names;
 use sorted::SortedSet;
 
-use super::{PeerAddress, formation::SourceEntry};
+use super::{PeerAddress, formation::ResolvedSource};
 use crate::discovery;
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
@@ -26,7 +26,7 @@ impl PeerSources {
         self.list.iter().all(|address| address.literal().is_some())
     }
 
-    pub(crate) async fn lookup(&self) -> Vec<SourceEntry> {
+    pub(crate) async fn lookup(&self) -> Vec<ResolvedSource> {
         let mut entries = tasks::join_all(self.list.iter().map(resolved)).await;
         if let Some(discovery) = &self.discovery {
             entries.push(registered(discovery).await);
@@ -35,7 +35,7 @@ impl PeerSources {
     }
 }
 
-async fn registered(discovery: &discovery::Client) -> SourceEntry {
+async fn registered(discovery: &discovery::Client) -> ResolvedSource {
     let addresses = discovery.register(None).await.and_then(|map| {
         if map.settles_in_ms.is_some() {
             let why =
@@ -45,18 +45,18 @@ async fn registered(discovery: &discovery::Client) -> SourceEntry {
         let peers = map.brokers.into_iter().map(|broker| broker.peer);
         Ok(peers.filter_map(|peer| peer.parse().ok()).collect())
     });
-    SourceEntry {
+    ResolvedSource {
         written: discovery.to_string(),
         addresses,
     }
 }
 
-async fn resolved(written: &PeerAddress) -> SourceEntry {
+async fn resolved(written: &PeerAddress) -> ResolvedSource {
     let addresses = match written.literal() {
         Some(_) => Ok(vec![written.clone()]),
         None => look_up(written).await,
     };
-    SourceEntry {
+    ResolvedSource {
         written: written.to_string(),
         addresses,
     }

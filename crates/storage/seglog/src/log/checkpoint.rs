@@ -20,7 +20,7 @@ use super::retain::RemovableFiles;
 use super::segment::Segment;
 use super::{Log, StepOutcome};
 
-pub(super) use table::{PartitionRow, SegmentRow, Table};
+pub(super) use table::{CheckpointTable, PartitionRow, SegmentRow};
 
 /// The checkpoint is stored twice, so that one flipped bit does not destroy the store.
 pub(super) const COPIES: [&str; 2] = ["checkpoint", "checkpoint.copy"];
@@ -48,8 +48,8 @@ pub(super) enum CheckpointMode {
 }
 
 /// The contents of a checkpoint, and the files to sync before it is written.
-struct Snapshot {
-    table: Table,
+struct PendingCheckpoint {
+    table: CheckpointTable,
     files: Vec<Arc<dyn DiskFile>>,
     names: SortedSet<String>,
     removable: RemovableFiles,
@@ -126,7 +126,7 @@ impl Log {
     }
 
     /// Captures the state to checkpoint under the flush lock. Returns `None` if no checkpoint is needed.
-    fn snapshot(&self, last: &CheckpointState, save: CheckpointMode) -> Option<Snapshot> {
+    fn snapshot(&self, last: &CheckpointState, save: CheckpointMode) -> Option<PendingCheckpoint> {
         let mut flushing = self.flushing.lock();
         let next_sequence = flushing.sequence + 1;
         let removable = self.garbage.lock().take(flushing.sequence);
@@ -158,8 +158,8 @@ impl Log {
         let active = active.into_iter().flatten();
         let extensible = active.filter(|it| allows_extents && !it.needs_directory_sync());
 
-        Some(Snapshot {
-            table: Table {
+        Some(PendingCheckpoint {
+            table: CheckpointTable {
                 generation: last.generation + 1,
                 journal: last.journal,
                 next_sequence,
@@ -175,7 +175,7 @@ impl Log {
         })
     }
 
-    fn sync(&self, snapshot: &Snapshot, save: CheckpointMode) -> io::Result<()> {
+    fn sync(&self, snapshot: &PendingCheckpoint, save: CheckpointMode) -> io::Result<()> {
         for files in snapshot.files.chunks(SYNCS_AT_ONCE_MAX) {
             let is_waited_for = save != CheckpointMode::IfChanged
                 || self.journal.lock().is_half_full(self.covered());
@@ -263,8 +263,8 @@ fn write_new(disk: &dyn Disk, name: &str, bytes: &[u8]) -> Result<(), Failure> {
 }
 
 /// Loads the newest valid copy of the checkpoint. Returns `None` if neither copy exists.
-pub(super) fn load(disk: &dyn Disk) -> Result<Option<Table>, StoreError> {
-    let mut newest: Option<Table> = None;
+pub(super) fn load(disk: &dyn Disk) -> Result<Option<CheckpointTable>, StoreError> {
+    let mut newest: Option<CheckpointTable> = None;
     let mut damage = None;
     for name in COPIES {
         match read_copy(disk, name) {
@@ -287,7 +287,7 @@ pub(super) fn load(disk: &dyn Disk) -> Result<Option<Table>, StoreError> {
     }
 }
 
-fn read_copy(disk: &dyn Disk, name: &str) -> Result<Option<Table>, StoreError> {
+fn read_copy(disk: &dyn Disk, name: &str) -> Result<Option<CheckpointTable>, StoreError> {
     let failed = |source| StoreError::Io {
         what: format!("cannot read {name}"),
         source,
@@ -303,5 +303,5 @@ fn read_copy(disk: &dyn Disk, name: &str) -> Result<Option<Table>, StoreError> {
     }
     let mut buffer = vec![0; usize::try_from(bytes).map_err(|_| damaged())?];
     file.read_at(&mut buffer, 0).map_err(failed)?;
-    Table::decode(&buffer, name).map(Some)
+    CheckpointTable::decode(&buffer, name).map(Some)
 }

@@ -16,7 +16,7 @@ use super::{Log, StepOutcome};
 
 /// A handle for waiting until a change is durable or has failed.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Ticket(Arc<TicketState>);
+pub(super) struct CommitTicket(Arc<TicketState>);
 
 #[derive(Debug, Default)]
 struct TicketState {
@@ -24,7 +24,7 @@ struct TicketState {
     changed: Condvar,
 }
 
-impl Ticket {
+impl CommitTicket {
     fn completed() -> Self {
         let ticket = Self::default();
         ticket.complete(Ok(()));
@@ -58,7 +58,7 @@ impl Ticket {
 
 /// The sending side of a ticket. Dropping it fails the ticket, so the waiter wakes even if an earlier `done` callback
 /// panicked.
-struct TicketSender(Ticket);
+struct TicketSender(CommitTicket);
 
 impl Drop for TicketSender {
     fn drop(&mut self) {
@@ -101,7 +101,7 @@ impl Log {
         &self,
         partitions: &[PartitionId],
         settings: PartitionSettings,
-    ) -> Result<Ticket, StoreError> {
+    ) -> Result<CommitTicket, StoreError> {
         let known = self.partitions.read();
         let new = partitions.iter().filter(|id| !known.contains_key(id));
         let partitions_then = known.len() + new.count();
@@ -140,7 +140,10 @@ impl Log {
         })
     }
 
-    pub(super) fn begin_drop(&self, partitions: &[PartitionId]) -> Result<Ticket, StoreError> {
+    pub(super) fn begin_drop(
+        &self,
+        partitions: &[PartitionId],
+    ) -> Result<CommitTicket, StoreError> {
         self.begin(|| {
             let known = partitions.iter().filter_map(|id| self.partition(*id));
             Ok(known.map(|partition| (partition, Change::Drop)).collect())
@@ -151,7 +154,7 @@ impl Log {
         &self,
         partition: PartitionId,
         before: Offset,
-    ) -> Result<Ticket, StoreError> {
+    ) -> Result<CommitTicket, StoreError> {
         let Some(known) = self.partition(partition) else {
             return Err(StoreError::Invalid("no such partition".to_owned()));
         };
@@ -161,7 +164,7 @@ impl Log {
             return Err(StoreError::Invalid(message));
         }
         if before == Offset::ZERO {
-            return Ok(Ticket::completed());
+            return Ok(CommitTicket::completed());
         }
         // Journal the change even at or below the current start offset. Retention may have advanced the start offset in
         // memory, and such an advance is not durable until the next checkpoint.
@@ -173,7 +176,7 @@ impl Log {
     fn begin(
         &self,
         changes: impl FnOnce() -> Result<Vec<(Arc<Partition>, Change)>, StoreError>,
-    ) -> Result<Ticket, StoreError> {
+    ) -> Result<CommitTicket, StoreError> {
         let mut queue = self.queue.lock();
         match queue.check_open() {
             // Accept metadata changes on a full disk: deletions release space, and the journal reserves room for them.
@@ -182,7 +185,7 @@ impl Log {
         }
         let changes = changes()?;
 
-        let ticket = Ticket::default();
+        let ticket = CommitTicket::default();
         let promise = TicketSender(ticket.clone());
         let mut done: Option<AppendDone> = Some(Box::new(move |result| promise.0.complete(result)));
 
@@ -211,7 +214,7 @@ impl Log {
         match done {
             None => Ok(ticket),
             // No change was queued, so there is nothing to wait for.
-            Some(_) => Ok(Ticket::completed()),
+            Some(_) => Ok(CommitTicket::completed()),
         }
     }
 
@@ -241,7 +244,7 @@ impl Log {
         Ok(())
     }
 
-    fn drive(&self, ticket: &Ticket) -> Result<(), StoreError> {
+    fn drive(&self, ticket: &CommitTicket) -> Result<(), StoreError> {
         loop {
             if let Some(result) = ticket.result() {
                 return result;

@@ -15,12 +15,12 @@ use crate::DiskFile;
 use super::flush::FlushState;
 use super::poison::Failure;
 use super::queue::LargeRun;
-use super::segment::{Extension, Segment};
+use super::segment::{PendingExtension, Segment};
 use super::{Log, StepOutcome};
 
 const SYNCS_AT_ONCE: usize = 4;
 
-type ClaimedRun = (Extension, Arc<dyn DiskFile>);
+type ClaimedRun = (PendingExtension, Arc<dyn DiskFile>);
 
 impl Log {
     /// Writes the oldest large runs of queued appends directly to their segments, and syncs them. Then queues the
@@ -66,7 +66,7 @@ impl Log {
     }
 
     /// Returns the extensions in the order of their runs.
-    fn write_runs(&self, runs: &[LargeRun]) -> Result<Vec<Extension>, Failure> {
+    fn write_runs(&self, runs: &[LargeRun]) -> Result<Vec<PendingExtension>, Failure> {
         let (extensions, files): (Vec<_>, Vec<_>) = self.claim_all(runs)?.into_iter().unzip();
         for (extension, file) in extensions.iter().zip(&files) {
             extension
@@ -101,7 +101,7 @@ impl Log {
             return Ok(None);
         };
         let limit = self.allocation_limit(segment, batches, segment_bytes);
-        let Some(extension) = Extension::claim(segment, batches.clone(), limit) else {
+        let Some(extension) = PendingExtension::claim(segment, batches.clone(), limit) else {
             return Ok(None);
         };
         drop(state);

@@ -11,7 +11,7 @@ use sorted::SortedMap;
 use crate::{AppendError, Bounds, PartitionSettings, StoreError};
 
 use super::queue::{Change, QueuedAppends};
-use super::segment::{Extension, Segment};
+use super::segment::{PendingExtension, Segment};
 use super::stored::{StoredBatch, StoredHeader};
 
 pub(super) const PARTITIONS_DIR: &str = "partitions";
@@ -165,7 +165,7 @@ impl State {
         self.tail.push_back(TailEntry { sequence, stored });
     }
 
-    pub(super) fn extend(&mut self, extension: Extension) {
+    pub(super) fn extend(&mut self, extension: PendingExtension) {
         self.end = extension.extent.end;
         self.flushed = extension.extent.end;
         extension.apply();

@@ -15,7 +15,7 @@ use crate::{AppendDone, AppendError, Appender, Frame, PartitionSettings};
 
 use super::group::{GROUP_ENTRY_BYTES, group_bytes};
 use super::partition::Partition;
-use super::segment::Extension;
+use super::segment::PendingExtension;
 use super::stored::StoredBatch;
 use super::{Log, LogStore};
 
@@ -83,7 +83,7 @@ pub(super) struct Item {
 pub(super) enum Change {
     Append(StoredBatch),
     /// Appends that are already durable in their segment; see `in_place.rs`.
-    Extend(Extension),
+    Extend(PendingExtension),
     Create(PartitionSettings),
     Drop,
     Start(Offset),

@@ -26,7 +26,7 @@ use crate::sqlite::DATABASE_FILE;
 use crate::{Disk, DiskFile, Sealer, StoreError, seal};
 
 use super::backlog::{Backlog, CommittedGroup};
-use super::checkpoint::{self, CheckpointMode, CheckpointState, PartitionRow, Table};
+use super::checkpoint::{self, CheckpointMode, CheckpointState, CheckpointTable, PartitionRow};
 use super::files::SegmentFileCache;
 use super::flush::FlushState;
 use super::group::{EntryChange, GroupEntry, GroupHead, JournalPosition};
@@ -38,7 +38,7 @@ use super::queue::{Change, Queue};
 use super::retain::PendingDeletions;
 use super::segment::Segment;
 use super::stored::StoredBatch;
-use super::waits::WaitCounts;
+use super::waits::WaitMeter;
 use super::wake::WakeSignals;
 use super::{Log, StepOutcome};
 
@@ -64,7 +64,7 @@ pub(super) fn open(
         .is_some_and(|table| !table.partitions.is_empty());
     let has_records = has_partitions || !numbers.is_empty();
 
-    let mut table = found.unwrap_or_else(|| Table::fresh(options.new_journal_id));
+    let mut table = found.unwrap_or_else(|| CheckpointTable::fresh(options.new_journal_id));
     let tail = JournalTail::find(&*disk, &table, &numbers)?;
     tail.apply_extents(&mut table)?;
 
@@ -120,7 +120,7 @@ fn assemble(
     disk: Arc<dyn Disk>,
     options: LogOptions,
     sealer: Option<Arc<Sealer>>,
-    table: &Table,
+    table: &CheckpointTable,
     tail: &JournalTail,
 ) -> Result<Log, StoreError> {
     let reusable = tail.reusable(options.journal_file_bytes);
@@ -175,7 +175,7 @@ fn assemble(
         poison: PoisonState::default(),
         reserve_released: AtomicBool::new(false),
         closed: AtomicBool::new(false),
-        waits: WaitCounts::default(),
+        waits: WaitMeter::default(),
         wakes: WakeSignals::default(),
     })
 }
@@ -256,7 +256,7 @@ impl Log {
         &self,
         tail: &JournalTail,
         head: &GroupHead,
-        group: &Group,
+        group: &RecoveredGroup,
     ) -> Result<(), StoreError> {
         let mut partitions: SortedMap<PartitionId, Arc<Partition>> = SortedMap::new();
         let mut at = usize::try_from(head.table_end()).unwrap_or(usize::MAX);
@@ -410,7 +410,7 @@ impl Log {
     }
 }
 
-struct Group {
+struct RecoveredGroup {
     /// The whole group, including its header.
     bytes: Bytes,
     entries: Vec<GroupEntry>,

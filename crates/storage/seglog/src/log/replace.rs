@@ -9,7 +9,7 @@ use std::sync::Arc;
 use model::{Offset, PartitionId};
 use wire::Batch;
 
-use crate::{DiskFile, FinishedPart, Frame, ReadError, StoreError};
+use crate::{CompactionUnit, DiskFile, Frame, ReadError, StoreError};
 
 use super::Log;
 use super::checkpoint::CheckpointMode;
@@ -35,7 +35,7 @@ struct CompactedSegment {
 impl Log {
     /// Implements [`crate::Store::finished`]. On a full disk this also rolls the active segment, which may be the only
     /// one that compaction can shrink.
-    pub fn finished(&self, partition: PartitionId) -> Result<Vec<FinishedPart>, ReadError> {
+    pub fn finished(&self, partition: PartitionId) -> Result<Vec<CompactionUnit>, ReadError> {
         let known = self.readable(partition)?;
         let is_full = self.is_full();
         let state = known.state.lock();
@@ -50,7 +50,7 @@ impl Log {
         let finished = finished.filter(|segment| is_finished(&state, segment));
         let finished = finished.map(|segment| {
             let extent = segment.extent();
-            FinishedPart {
+            CompactionUnit {
                 offsets: segment.base..extent.end,
                 bytes: extent.bytes,
             }

@@ -20,7 +20,7 @@ use super::partition::directory;
 use super::scan::Scan;
 use super::stored::{ChecksumSeed, StoredBatch, StoredHeader, StoredHeaderBytes};
 
-pub(super) use extension::Extension;
+pub(super) use extension::PendingExtension;
 
 /// Preallocation doubles the file's space, in steps within these bounds.
 const RESERVE_STEP_MIN: u64 = 4 * 1024;
@@ -44,7 +44,7 @@ pub(super) struct Segment {
     /// True once large appends may be written directly to the segment. That requires a durable checkpoint that lists it
     /// as the active segment, and allows extent entries in the journal.
     checkpointed: AtomicBool,
-    /// True while batches that were written in place ([`Extension`]) wait to become part of the segment.
+    /// True while batches that were written in place ([`PendingExtension`]) wait to become part of the segment.
     claimed: AtomicBool,
 }
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use model::{LeaderEpoch, PartitionIndex, Record, TopicId};
-use simdisk::{Crash, OpKind, SimDisk};
+use simdisk::{CrashMode, OpKind, SimDisk};
 use test_support::eventually;
 use wire::{Batch, BatchBuilder, CompactedRange};
 
@@ -190,7 +190,7 @@ impl Rig {
         }
     }
 
-    fn crash(self, how: Crash) -> Self {
+    fn crash(self, how: CrashMode) -> Self {
         let disk = self.disk.crash(how, 99);
         drop(self.log);
         Self::on(disk)

@@ -12,12 +12,12 @@ use sorted::SortedMap;
 use wire::Batch;
 
 use crate::{
-    AppendWaits, Bounds, Disk, DiskSpace, FinishedPart, Health, PartitionSettings, ReadError,
+    AppendWaits, Bounds, CompactionUnit, Disk, DiskSpace, Health, PartitionSettings, ReadError,
     RetentionCutoff, Sealer, Store, StoreError,
 };
 
 use super::backlog::SMALL_BACKLOG_BYTES;
-use super::trickle::{CheckpointTimer, MarkTimer};
+use super::trickle::{CheckpointTimer, EmptyGroupTimer};
 use super::waits::WaitReason;
 use super::{Log, LogOptions, Stats, StepOutcome};
 
@@ -149,7 +149,7 @@ impl Store for LogStore {
             .map_err(|error| StoreError::Invalid(error.to_string()))
     }
 
-    fn finished(&self, partition: PartitionId) -> Result<Vec<FinishedPart>, ReadError> {
+    fn finished(&self, partition: PartitionId) -> Result<Vec<CompactionUnit>, ReadError> {
         self.log.finished(partition)
     }
 
@@ -230,7 +230,7 @@ impl Drop for PoisonOnPanic<'_> {
 }
 
 fn run_commit(log: &Log, stopping: &StopFlags) {
-    let mut mark = MarkTimer::new(log.options.idle_mark_after);
+    let mut mark = EmptyGroupTimer::new(log.options.idle_mark_after);
     loop {
         let seen = log.wakes.commit.seen();
         let started = Instant::now();

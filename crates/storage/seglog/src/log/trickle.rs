@@ -17,7 +17,7 @@ const CHECKPOINT_INTERVAL_MAX: Duration = Duration::from_secs(120);
 ///
 /// The time is longer during a slow, steady stream of appends, because the next commit will soon give the same proof.
 #[derive(Debug)]
-pub(super) struct MarkTimer {
+pub(super) struct EmptyGroupTimer {
     usual: Duration,
     delay: Duration,
     last_commit: Option<Instant>,
@@ -27,7 +27,7 @@ pub(super) struct MarkTimer {
 #[derive(Debug, Default)]
 pub(super) struct CheckpointTimer(Option<(Instant, JournalPosition)>);
 
-impl MarkTimer {
+impl EmptyGroupTimer {
     pub(super) const fn new(usual: Duration) -> Self {
         Self {
             usual,
@@ -79,7 +79,7 @@ mod tests {
             (&[0, 1000, 1005], 2000),
             (&[0, 100, 3000], 20),
         ] {
-            let mut timer = MarkTimer::new(Duration::from_millis(20));
+            let mut timer = EmptyGroupTimer::new(Duration::from_millis(20));
             let begin = Instant::now();
             for millis in commits {
                 let at = begin + Duration::from_millis(*millis);

@@ -16,7 +16,7 @@ pub(super) enum WaitReason {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct WaitCounts(Mutex<WaitState>);
+pub(super) struct WaitMeter(Mutex<WaitState>);
 
 #[derive(Debug, Default)]
 struct WaitState {
@@ -25,7 +25,7 @@ struct WaitState {
     since: Option<Instant>,
 }
 
-impl WaitCounts {
+impl WaitMeter {
     pub(super) fn blocked_by(&self, blocker: WaitReason) {
         self.0.lock().blocker = Some(blocker);
     }
@@ -77,7 +77,7 @@ mod tests {
 
     #[test]
     fn only_committed_groups_count_their_waits() {
-        let counts = WaitCounts::default();
+        let counts = WaitMeter::default();
         let begin = Instant::now();
         let at = |millis| begin + Duration::from_millis(millis);
         // A group is rejected on a full disk, and space returns much later.

@@ -13,12 +13,12 @@ use super::sharing::LockingMode;
 use super::state::PartitionView;
 use super::{Fault, schema};
 use crate::store::follows;
-use crate::{FinishedPart, Frame, ReadError, Sealer};
+use crate::{CompactionUnit, Frame, ReadError, Sealer};
 
 /// The maximum number of idle connections. Concurrent reads open more as needed.
 const IDLE_MAX: usize = 8;
 
-pub(super) struct Readers {
+pub(super) struct ReaderPool {
     path: PathBuf,
     sharing: LockingMode,
     /// `None` once the store is closed.
@@ -31,7 +31,7 @@ enum ScanError {
     Fault(Fault),
 }
 
-impl Readers {
+impl ReaderPool {
     pub(super) const fn new(path: PathBuf, sharing: LockingMode) -> Self {
         Self {
             path,
@@ -119,7 +119,7 @@ impl Readers {
         place: &PartitionView,
         part_bytes: u64,
         rolled_before: Offset,
-    ) -> Result<Vec<FinishedPart>, ReadError> {
+    ) -> Result<Vec<CompactionUnit>, ReadError> {
         self.query(|connection| {
             let mut rows = connection.prepare_cached(
                 "SELECT base, last, size FROM batches
@@ -128,20 +128,20 @@ impl Readers {
             let first = first_base(connection, place)?;
             let mut rows = rows.query(params![place.key, first, place.bounds.end.to_wire()])?;
 
-            let mut parts: Vec<FinishedPart> = Vec::new();
-            let mut open: Option<FinishedPart> = None;
+            let mut parts: Vec<CompactionUnit> = Vec::new();
+            let mut open: Option<CompactionUnit> = None;
             while let Some(row) = rows.next()? {
                 let base = offset(row.get(0)?)?;
                 let next = offset(row.get(1)?)?.saturating_add(1);
                 let size = unsigned(row.get(2)?)?;
 
-                let is_finished = |part: &FinishedPart| {
+                let is_finished = |part: &CompactionUnit| {
                     let is_rolled = part.offsets.start < rolled_before && rolled_before <= base;
                     part.bytes >= part_bytes || part.offsets.end != base || is_rolled
                 };
                 parts.extend(open.take_if(|part| is_finished(part)));
 
-                let part = open.get_or_insert(FinishedPart {
+                let part = open.get_or_insert(CompactionUnit {
                     offsets: base..next,
                     bytes: 0,
                 });

@@ -5,17 +5,17 @@ use rusqlite::params;
 use sorted::SortedMap;
 
 use super::change::NewStart;
-use super::read::{Readers, first_base, offset, stored_bytes, unsigned};
+use super::read::{ReaderPool, first_base, offset, stored_bytes, unsigned};
 use super::state::{PartitionView, SharedState};
 use crate::{ReadError, RetentionCutoff};
 
-/// Timestamps closer than this are merged into one entry of [`Readers::written`].
+/// Timestamps closer than this are merged into one entry of [`ReaderPool::written`].
 const MERGE_WINDOW_MS: i64 = 60_000;
 
 /// Returns the new start offsets of the partitions that retention shortens.
 pub(super) fn moves(
     shared: &SharedState,
-    readers: &Readers,
+    readers: &ReaderPool,
     ages: &SortedMap<PartitionId, RetentionCutoff>,
 ) -> Result<Vec<NewStart>, ReadError> {
     let mut moves = Vec::new();
@@ -48,7 +48,7 @@ pub(super) fn moves(
     Ok(moves)
 }
 
-impl Readers {
+impl ReaderPool {
     /// Returns the highest start offset that retains at least `bytes_min`. The newest batch always stays.
     fn enough_from(&self, place: &PartitionView, bytes_min: u64) -> Result<Offset, ReadError> {
         self.query(|connection| {

@@ -205,7 +205,7 @@ pub(super) fn save_partition(
     id: PartitionId,
     partition: &Partition,
 ) -> Result<i64, Fault> {
-    let columns = Columns::of(partition);
+    let columns = ChecksummedColumns::of(partition);
     let mut statement = connection.prepare_cached(
         "INSERT INTO partitions
              (topic, number, segment_bytes, retention_ms, retention_bytes, start, crc)
@@ -285,7 +285,7 @@ fn partition(row: &Row<'_>) -> Result<(PartitionId, Partition), Fault> {
         topic,
         index: PartitionIndex(row.get(2)?),
     };
-    let columns = Columns {
+    let columns = ChecksummedColumns {
         segment_bytes: row.get(3)?,
         retention_ms: row.get(4)?,
         retention_bytes: row.get(5)?,
@@ -316,14 +316,14 @@ pub(super) fn end_of_rows(connection: &Connection, partition: &Partition) -> Res
 }
 
 /// The columns that a partition's checksum covers, besides its id.
-struct Columns {
+struct ChecksummedColumns {
     segment_bytes: i64,
     retention_ms: Option<i64>,
     retention_bytes: Option<i64>,
     start: i64,
 }
 
-impl Columns {
+impl ChecksummedColumns {
     fn of(partition: &Partition) -> Self {
         let clamp = |value: u64| i64::try_from(value).unwrap_or(i64::MAX);
         let settings = &partition.settings;

@@ -7,7 +7,7 @@ use wire::Batch;
 
 use super::{OrViolate, S2, S3, S7, Violation, ensure};
 use crate::engine::{self, Log};
-use crate::history::{Entry, History, Outcome, PartitionHistory, Presence};
+use crate::history::{Entry, History, Outcome, PartitionExistence, PartitionHistory};
 
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct StoreContents {
@@ -84,11 +84,11 @@ pub(crate) fn s2_recovery_is_a_prefix_with_every_ack(
         let found = found.get(partition.id);
         let (is_possible, otherwise) = match found {
             Some(_) => (
-                partition.presence != Presence::Gone,
+                partition.presence != PartitionExistence::Gone,
                 "was dropped, and exists again",
             ),
             None => (
-                partition.presence != Presence::Present,
+                partition.presence != PartitionExistence::Present,
                 "is missing after recovery",
             ),
         };

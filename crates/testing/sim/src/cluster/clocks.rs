@@ -11,7 +11,7 @@ const PARTS: u64 = 1000;
 
 /// A machine's current clock errors, relative to true simulated time.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Clocks {
+pub(super) struct ClockErrors {
     /// Drift of the monotonic clock in thousandths. Positive means fast.
     drift: i64,
     /// Sum of the monotonic clock's forward jumps.
@@ -19,7 +19,7 @@ pub(super) struct Clocks {
     wall_offset_ms: i64,
 }
 
-impl Clocks {
+impl ClockErrors {
     pub(super) const fn reset(&mut self, drift: i64) {
         self.drift = drift;
         self.jumped = Duration::ZERO;
@@ -95,7 +95,7 @@ mod tests {
     #[test]
     fn when_is_the_inverse_of_shows() {
         for drift in [-20, -7, 0, 5, 20] {
-            let mut clocks = Clocks::default();
+            let mut clocks = ClockErrors::default();
             clocks.reset(drift);
             clocks.leap(Duration::from_millis(1234));
             for nanos in [
@@ -114,7 +114,7 @@ mod tests {
 
     #[test]
     fn a_fast_clock_shortens_timeouts() {
-        let mut clocks = Clocks::default();
+        let mut clocks = ClockErrors::default();
         clocks.reset(20);
         let timings = clocks.timings(&Timings::product());
         assert_eq!(timings.election_max.as_micros(), 980_392);

@@ -34,7 +34,7 @@ pub(super) struct Ledger {
     next_producer_id: u64,
 }
 
-pub(super) struct Step<'a> {
+pub(super) struct CatalogTransition<'a> {
     pub(super) before: &'a Catalog,
     pub(super) command: &'a Command,
     pub(super) after: &'a Catalog,
@@ -59,7 +59,7 @@ impl Ledger {
         let before = self.catalog.clone();
         let answer = self.catalog.apply(command);
         let after = self.catalog.clone();
-        let step = Step {
+        let step = CatalogTransition {
             before: &before,
             command,
             after: &after,
@@ -106,7 +106,7 @@ impl Ledger {
     }
 }
 
-fn m7_all_or_nothing(step: &Step<'_>) -> Result<(), Violation> {
+fn m7_all_or_nothing(step: &CatalogTransition<'_>) -> Result<(), Violation> {
     let before = step.before.revision();
     let after = step.after.revision();
     if step.answer.is_err() || before == after {

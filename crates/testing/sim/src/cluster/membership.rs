@@ -13,7 +13,7 @@ use peer::membership::{
 use simcluster::{Links, Machine};
 use sorted::SortedMap;
 
-use super::clocks::Clocks;
+use super::clocks::ClockErrors;
 
 /// A process id. Processes are numbered in start order.
 pub(super) type Process = u64;
@@ -37,7 +37,7 @@ pub(super) struct GossipNetwork {
 struct GossipNode {
     machine: Machine,
     swim: Swim,
-    clocks: Clocks,
+    clocks: ClockErrors,
     addresses: SortedMap<NodeId, SocketAddr>,
     /// The current wake-up time. Queued wake-ups for other times are stale.
     wakes_at: Option<Instant>,
@@ -70,7 +70,7 @@ impl GossipNetwork {
         now: Instant,
         process: Process,
         machine: Machine,
-        clocks: Clocks,
+        clocks: ClockErrors,
         me: MemberId,
     ) {
         let gossiper = GossipNode {
@@ -94,7 +94,7 @@ impl GossipNetwork {
         self.running.remove(&process);
     }
 
-    pub(super) fn set_clocks(&mut self, now: Instant, process: Process, clocks: Clocks) {
+    pub(super) fn set_clocks(&mut self, now: Instant, process: Process, clocks: ClockErrors) {
         if let Some(gossiper) = self.running.get_mut(&process) {
             gossiper.clocks = clocks;
         }

@@ -22,7 +22,7 @@ use std::time::Duration;
 
 use model::Instant;
 
-pub use faults::{Fault, Faults};
+pub use faults::{Fault, FaultCounts};
 pub use scripts::{SCRIPTS, Script};
 
 use super::in_simulated_time;
@@ -35,7 +35,7 @@ const FORM: Duration = Duration::from_secs(6);
 const CLIENTS: u64 = 3;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct WholeReport {
+pub struct ControlPlaneReport {
     pub starts: u64,
     /// Processes that the cluster rejected.
     pub refused: u64,
@@ -46,14 +46,14 @@ pub struct WholeReport {
     /// Distinct leaders, by term and node.
     pub leaders: u64,
     pub transfers: u64,
-    pub faults: Faults,
+    pub faults: FaultCounts,
 }
 
-pub fn run(seed: u64) -> Result<WholeReport, Violation> {
+pub fn run(seed: u64) -> Result<ControlPlaneReport, Violation> {
     simulate(seed, 3, Trace::OFF, live).0
 }
 
-pub fn play(script: &Script, seed: u64) -> Result<WholeReport, Violation> {
+pub fn play(script: &Script, seed: u64) -> Result<ControlPlaneReport, Violation> {
     let (played, _) = simulate(seed, script.nodes, Trace::OFF, async |it| {
         script.play(it).await
     });
@@ -70,7 +70,7 @@ fn simulate(
     machines: usize,
     trace: Trace,
     life: impl AsyncFnOnce(&World) -> Result<(), Violation>,
-) -> (Result<WholeReport, Violation>, Trace) {
+) -> (Result<ControlPlaneReport, Violation>, Trace) {
     in_simulated_time(async {
         let world = World::new(seed, machines, trace);
         drop(tokio::spawn(world.clone().run_gossip()));
@@ -123,8 +123,8 @@ impl world::State {
         }
     }
 
-    fn summary(&self) -> WholeReport {
-        WholeReport {
+    fn summary(&self) -> ControlPlaneReport {
+        ControlPlaneReport {
             agreed: self.watch.agreed.len() as u64,
             acknowledged: self.history.acknowledged(),
             leaders: self.watch.terms() as u64,

@@ -7,7 +7,7 @@ use simdisk::SimDisk;
 use super::Driver;
 use crate::check::recovery::{self, StoreContents};
 use crate::check::{S2, S10, Violation, acks, ensure};
-use crate::history::Presence;
+use crate::history::PartitionExistence;
 use crate::plan::{SLOTS, Step};
 
 impl Driver {
@@ -57,8 +57,9 @@ impl Driver {
         recovery::s2_recovery_is_a_prefix_with_every_ack(&found, &self.history.lock())?;
         self.history.lock().adopt(&found.bounds());
         for slot in &mut self.slots {
-            let gone =
-                |place: &mut usize| self.history.lock().at(*place).presence != Presence::Present;
+            let gone = |place: &mut usize| {
+                self.history.lock().at(*place).presence != PartitionExistence::Present
+            };
             let _ = slot.take_if(gone);
         }
         self.log = Some(log);

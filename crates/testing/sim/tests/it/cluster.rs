@@ -51,7 +51,7 @@ fn whole_nodes_survive_seeded_faults() {
         leaders > 30 && transfers > 5 && refused > 3,
         "{leaders} {transfers} {refused}"
     );
-    let mut faults = whole::Faults::default();
+    let mut faults = whole::FaultCounts::default();
     reports.iter().for_each(|report| faults.add(&report.faults));
     // Any change of the code shifts the traces, so the rarest faults may need further seeds.
     let mut further = WHOLE_SEEDS..COVERAGE_SEEDS_MAX;

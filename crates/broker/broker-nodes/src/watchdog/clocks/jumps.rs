@@ -13,12 +13,12 @@ const SETTLING_TIME: Duration = Duration::from_secs(60);
 /// A filter for readings of the local clock. Each reading is the process's start time according to that clock, in
 /// milliseconds since the Unix epoch.
 #[derive(Debug, Default)]
-pub(super) struct JumpFilter {
+pub(super) struct ClockJumpFilter {
     trusted: Option<i64>,
     differs_since: Option<Instant>,
 }
 
-impl JumpFilter {
+impl ClockJumpFilter {
     /// Records a reading, and returns the lowest and the highest start time that may be correct.
     pub(super) fn record(&mut self, began: i64, now: Instant) -> (i64, i64) {
         let before = self.trusted.unwrap_or(began);
@@ -47,7 +47,7 @@ mod tests {
             (110, 1_000, (1_000, 5_010)),
             (111, 1_000, (1_000, 1_000)),
         ];
-        let mut filter = JumpFilter::default();
+        let mut filter = ClockJumpFilter::default();
         for (second, began, expected) in rows {
             let now = Instant::ZERO.after(Duration::from_secs(second));
             assert_eq!(filter.record(began, now), expected, "second {second}");

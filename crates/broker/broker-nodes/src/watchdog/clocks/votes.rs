@@ -12,13 +12,13 @@ use sorted::{Order as _, SortedMap};
 /// The clock readings, in milliseconds since the Unix epoch.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct ClockVotes {
-    own: Option<LocalReading>,
-    others: SortedMap<NodeId, RemoteReading>,
+    own: Option<LocalClockReading>,
+    others: SortedMap<NodeId, RemoteClockReading>,
 }
 
 /// The process's start time by the local clock: the current value, and its extremes if the clock has jumped.
 #[derive(Debug, Clone, Copy)]
-struct LocalReading {
+struct LocalClockReading {
     now: i64,
     earliest: i64,
     latest: i64,
@@ -26,7 +26,7 @@ struct LocalReading {
 
 /// This process's start time by another node's clock.
 #[derive(Debug, Clone, Copy)]
-struct RemoteReading {
+struct RemoteClockReading {
     began: i64,
     /// The uncertainty: half the round-trip time.
     error: i64,
@@ -43,7 +43,7 @@ impl ClockVotes {
     /// Records a reading of the local clock. Returns how many milliseconds it has jumped since the last reading.
     pub(crate) fn record_local(&mut self, wall: Timestamp, now: Instant) -> i64 {
         let began = wall.as_millis().saturating_sub(millis(now));
-        let own = self.own.get_or_insert(LocalReading {
+        let own = self.own.get_or_insert(LocalClockReading {
             now: began,
             earliest: began,
             latest: began,
@@ -63,7 +63,8 @@ impl ClockVotes {
     ) {
         let error = millis(now).saturating_sub(millis(asked)) / 2;
         let began = time.as_millis().saturating_sub(millis(now) - error);
-        self.others.insert(node, RemoteReading { began, error });
+        self.others
+            .insert(node, RemoteClockReading { began, error });
     }
 
     pub(crate) fn keep(&mut self, nodes: &[NodeId]) {
@@ -109,12 +110,12 @@ impl ClockVotes {
     /// Returns how many milliseconds each node's clock is ahead of the median of the other clocks; negative if behind.
     pub(crate) fn ahead(&self, me: NodeId) -> SortedMap<NodeId, i64> {
         let mut all = self.others.clone();
-        if let Some(LocalReading { now: began, .. }) = self.own {
-            all.insert(me, RemoteReading { began, error: 0 });
+        if let Some(LocalClockReading { now: began, .. }) = self.own {
+            all.insert(me, RemoteClockReading { began, error: 0 });
         }
         let ahead = all.iter().filter_map(|(node, reading)| {
             let others = all.iter().filter(|(other, _)| *other != node);
-            let mut others: Vec<&RemoteReading> = others.map(|(_, reading)| reading).collect();
+            let mut others: Vec<&RemoteClockReading> = others.map(|(_, reading)| reading).collect();
             others.order_by(|a, b| a.began.cmp(&b.began));
             let last = others.len().checked_sub(1)?;
             // With an even number of other clocks, any value between the middle two counts as the median.

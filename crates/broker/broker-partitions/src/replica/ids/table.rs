@@ -15,7 +15,7 @@ use sorted::Order as _;
 use wire::BatchHeader;
 
 use super::marker::Fingerprint;
-use crate::metadata::RememberedId;
+use crate::metadata::MessageIdEntry;
 use crate::replica::outcome::OriginalBatch;
 
 /// The time for which a generation takes new ids. An id outlives [`ID_WINDOW`] by at most this much.
@@ -126,7 +126,7 @@ impl MessageIdTable {
     }
 
     /// Adds an id from `hark.db`. Its offset must be higher than that of every id in the table.
-    pub fn restore(&mut self, id: RememberedId) {
+    pub fn restore(&mut self, id: MessageIdEntry) {
         self.insert(Fingerprint::from_bytes(id.message), id.offset, id.timestamp);
         self.saved_before = id.offset.saturating_add(1);
     }
@@ -173,7 +173,7 @@ impl MessageIdTable {
 
     /// Returns the first ids in a range of offsets, in offset order and at most [`PAGE_IDS_MAX`]. The result is empty
     /// only if the range has no ids.
-    pub(crate) fn page(&self, offsets: &Range<Offset>) -> Vec<RememberedId> {
+    pub(crate) fn page(&self, offsets: &Range<Offset>) -> Vec<MessageIdEntry> {
         let mut pages = self.generations.iter().map(|it| it.page(offsets));
         pages.find(|it| !it.is_empty()).unwrap_or_default()
     }
@@ -230,12 +230,12 @@ impl MessageIdTable {
 }
 
 impl Generation {
-    fn page(&self, offsets: &Range<Offset>) -> Vec<RememberedId> {
+    fn page(&self, offsets: &Range<Offset>) -> Vec<MessageIdEntry> {
         if self.offsets.end <= offsets.start || offsets.end <= self.offsets.start {
             return Vec::new();
         }
 
-        let ids = self.entries.iter().map(|(message, it)| RememberedId {
+        let ids = self.entries.iter().map(|(message, it)| MessageIdEntry {
             message: message.to_bytes(),
             offset: it.offset,
             timestamp: it.timestamp,

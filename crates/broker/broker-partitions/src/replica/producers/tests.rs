@@ -22,10 +22,10 @@ struct Log {
 }
 
 impl Log {
-    fn offer(&mut self, id: u64, epoch: u16, base: i32, count: u32) -> Verdict {
+    fn offer(&mut self, id: u64, epoch: u16, base: i32, count: u32) -> SequenceVerdict {
         let producer = producer(id, epoch, base);
         let verdict = self.table.check(producer, count);
-        if verdict == Verdict::Append {
+        if verdict == SequenceVerdict::Append {
             let batch = batch_of(count as usize, 0).produced_by(producer);
             let header = batch.placed_at(offset(self.next), LeaderEpoch(0)).header();
             self.table.record(&header, offset(self.durable));
@@ -44,12 +44,12 @@ impl Log {
     }
 }
 
-fn word(verdict: Verdict) -> String {
+fn word(verdict: SequenceVerdict) -> String {
     match verdict {
-        Verdict::Append => "append".to_owned(),
-        Verdict::Duplicate(original) => format!("duplicate of {}", original.base_offset),
-        Verdict::Fenced => "fenced".to_owned(),
-        Verdict::OutOfOrder { expected, given } => {
+        SequenceVerdict::Append => "append".to_owned(),
+        SequenceVerdict::Duplicate(original) => format!("duplicate of {}", original.base_offset),
+        SequenceVerdict::Fenced => "fenced".to_owned(),
+        SequenceVerdict::OutOfOrder { expected, given } => {
             format!("{} is not {}", given.to_wire(), expected.to_wire())
         }
     }
@@ -94,43 +94,47 @@ fn batches_are_checked_by_epoch_and_sequence() {
 #[test]
 fn sequence_numbers_wrap_around() {
     let mut log = Log::default();
-    assert_eq!(log.offer(1, 0, i32::MAX - 1, 3), Verdict::Append);
+    assert_eq!(log.offer(1, 0, i32::MAX - 1, 3), SequenceVerdict::Append);
     assert_eq!(word(log.offer(1, 0, 2, 1)), "2 is not 1");
-    assert_eq!(log.offer(1, 0, 1, 1), Verdict::Append);
+    assert_eq!(log.offer(1, 0, 1, 1), SequenceVerdict::Append);
 }
 
 #[test]
 fn lost_batches_can_be_resent_and_durable_ones_stay_known() {
     let mut log = Log::default();
-    assert_eq!(log.offer(1, 0, 0, 1), Verdict::Append);
+    assert_eq!(log.offer(1, 0, 0, 1), SequenceVerdict::Append);
     log.sync();
     for base in 1..20 {
-        assert_eq!(log.offer(1, 0, base, 1), Verdict::Append);
+        assert_eq!(log.offer(1, 0, base, 1), SequenceVerdict::Append);
     }
     log.lose();
     assert_eq!(word(log.offer(1, 0, 0, 1)), "duplicate of 0");
     assert_eq!(word(log.offer(1, 0, 2, 1)), "2 is not 1");
-    assert_eq!(log.offer(1, 0, 1, 1), Verdict::Append);
+    assert_eq!(log.offer(1, 0, 1, 1), SequenceVerdict::Append);
 }
 
 #[test]
 fn the_least_recently_used_producer_is_evicted() {
     let mut log = Log::default();
     for id in 0..PRODUCERS_PER_PARTITION_MAX as u64 {
-        assert_eq!(log.offer(id, 0, 0, 1), Verdict::Append);
+        assert_eq!(log.offer(id, 0, 0, 1), SequenceVerdict::Append);
     }
-    assert_eq!(log.offer(0, 0, 1, 1), Verdict::Append);
-    assert_eq!(log.offer(u64::MAX >> 1, 0, 0, 1), Verdict::Append);
+    assert_eq!(log.offer(0, 0, 1, 1), SequenceVerdict::Append);
+    assert_eq!(log.offer(u64::MAX >> 1, 0, 0, 1), SequenceVerdict::Append);
     log.sync();
     log.table = ProducerTable::decode(&log.table.encode(Offset::MAX)).unwrap();
     assert_eq!(log.table.entries.len(), PRODUCERS_PER_PARTITION_MAX);
     assert_eq!(word(log.offer(0, 0, 0, 1)), "duplicate of 0");
-    assert_eq!(log.offer(1, 0, 77, 1), Verdict::Append, "1 was forgotten");
+    assert_eq!(
+        log.offer(1, 0, 77, 1),
+        SequenceVerdict::Append,
+        "1 was forgotten"
+    );
 
     let ids = 100_000..200_000;
     assert!(
         ids.clone()
-            .all(|id| log.offer(id, 0, 0, 1) == Verdict::Append)
+            .all(|id| log.offer(id, 0, 0, 1) == SequenceVerdict::Append)
     );
     assert!(log.table.bytes() < 75 * PRODUCERS_PER_PARTITION_MAX);
     let mut latest = ids.rev().take(PRODUCERS_PER_PARTITION_MAX);
@@ -144,7 +148,7 @@ fn the_batches_of_a_gap_may_still_arrive_and_do_not_count_as_stored() {
     log.table.mark_first(producer(1, 0, 0));
     log.table.skip_to(producer(1, 0, 5));
     assert!(log.table.is_before_first(producer(1, 0, 2)));
-    assert_eq!(log.offer(1, 0, 5, 1), Verdict::Append);
+    assert_eq!(log.offer(1, 0, 5, 1), SequenceVerdict::Append);
     log.sync();
     log.offer(1, 0, 6, 1);
     let runs = log.table.runs(offset(log.durable));
@@ -221,18 +225,18 @@ proptest! {
                         client.sent.truncate(index);
                         client.sent.push((base, count));
                         let offset = log.next;
-                        prop_assert_eq!(log.offer(id, 0, base, count), Verdict::Append);
+                        prop_assert_eq!(log.offer(id, 0, base, count), SequenceVerdict::Append);
                         open.push((id, index, offset));
                     } else {
                         let index = known - back;
                         let (base, count) = client.sent[index];
                         let original = client.acknowledged[index];
                         match log.offer(id, 0, base, count) {
-                            Verdict::Duplicate(found) => {
+                            SequenceVerdict::Duplicate(found) => {
                                 prop_assert_eq!(found.base_offset.get(), original);
                             }
                             // Evicted by batches in flight, but still never appended twice.
-                            Verdict::OutOfOrder { .. } => prop_assert!(in_flight > 0),
+                            SequenceVerdict::OutOfOrder { .. } => prop_assert!(in_flight > 0),
                             other => prop_assert!(false, "{:?}", other),
                         }
                     }

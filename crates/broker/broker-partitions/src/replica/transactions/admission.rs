@@ -32,7 +32,7 @@ pub struct AdmissionTicket {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Admissions {
+pub(super) struct TransactionAdmissions {
     /// The outstanding tickets. Each has the highest transaction serial among its producer's markers that have arrived
     /// since the ticket was taken.
     tickets: SortedMap<(ProducerId, u64), Option<Serial>>,
@@ -135,7 +135,7 @@ impl Drop for AdmissionTicket {
     }
 }
 
-impl Admissions {
+impl TransactionAdmissions {
     pub(super) fn take_permit(
         &mut self,
         producer: ProducerId,

@@ -23,7 +23,7 @@ use crate::replica::{AppendOutcome, Log, Replica, deposed};
 type MarkerAppend = Result<Option<oneshot::Receiver<AppendOutcome>>, PublishError>;
 
 /// The state of a producer's transaction in this log when a request to append its marker arrives.
-enum TransactionPosition {
+enum TransactionLogState {
     Open(Offset),
     /// The transaction's marker has been appended at this offset, but is not committed yet.
     Ending(Offset),
@@ -47,19 +47,19 @@ impl Replica {
         self.check_leads_in(&log, epoch)?;
         let found = self.with_transactions(|it| it.find(producer, serial, epoch));
         let first = match found.ok_or_else(deposed)? {
-            TransactionPosition::Later => return Ok(None),
-            TransactionPosition::Ending(offset) => {
+            TransactionLogState::Later => return Ok(None),
+            TransactionLogState::Ending(offset) => {
                 let timestamp = Timestamp::default();
                 let receiver = self.follow(&log, OriginalBatch { offset, timestamp });
                 return receiver.map(Some).ok_or_else(deposed);
             }
             // The final offset of a closed log reserves one offset for the marker of each open transaction, and none
             // for this one.
-            TransactionPosition::Nothing if self.is_closed() => {
+            TransactionLogState::Nothing if self.is_closed() => {
                 return Err(PublishError::Superseded);
             }
-            TransactionPosition::Nothing => None,
-            TransactionPosition::Open(first) => Some(first),
+            TransactionLogState::Nothing => None,
+            TransactionLogState::Open(first) => Some(first),
         };
         self.append_marker(&mut log, store, producer, first, outcome)
     }
@@ -131,12 +131,12 @@ impl State {
         producer: ProducerId,
         serial: Serial,
         epoch: LeaderEpoch,
-    ) -> TransactionPosition {
+    ) -> TransactionLogState {
         let open = self.table.open.get(&producer);
         if !self.admissions.revoke(producer, serial, epoch)
             || open.is_some_and(|it| it.serial > Some(serial))
         {
-            return TransactionPosition::Later;
+            return TransactionLogState::Later;
         }
         let ending = self
             .table
@@ -144,9 +144,9 @@ impl State {
             .iter()
             .rfind(|it| it.marker.producer == producer);
         match (open, ending) {
-            (Some(open), _) => TransactionPosition::Open(open.first),
-            (None, Some(ending)) => TransactionPosition::Ending(ending.at),
-            (None, None) => TransactionPosition::Nothing,
+            (Some(open), _) => TransactionLogState::Open(open.first),
+            (None, Some(ending)) => TransactionLogState::Ending(ending.at),
+            (None, None) => TransactionLogState::Nothing,
         }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use broker_api::error::{FetchError, TopicRef};
 use broker_api::{
     ChainReadRequest, ChainReadResult, FoundOffset, Isolation, OffsetQuery, PartitionRoute,
-    TopicKey,
+    TopicNameOrId,
 };
 use broker_topics::chain::Chain;
 use broker_topics::lookup::TopicLookup;
@@ -54,7 +54,7 @@ impl Client {
     ) -> BoxFuture<'_, Vec<Result<Option<FoundOffset>, FetchError>>> {
         Box::pin(async move {
             let (names, queries): (Vec<_>, Vec<_>) = topics.into_iter().unzip();
-            let keys: Vec<_> = names.into_iter().map(TopicKey::Name).collect();
+            let keys: Vec<_> = names.into_iter().map(TopicNameOrId::Name).collect();
             let chains = self.find_chains(Describe, keys.iter().collect()).await;
             let mut all = Vec::new();
             for (chain, queries) in chains.into_iter().zip(queries) {
@@ -72,7 +72,7 @@ impl Client {
     /// healthy node serves all partitions of a gossip topic itself.
     pub fn routes_elsewhere(
         &self,
-        key: &TopicKey,
+        key: &TopicNameOrId,
         partitions: &[PartitionIndex],
     ) -> Vec<(TopicId, PartitionIndex, PartitionRoute)> {
         let Ok(chain) = self.local_chain(Read, key) else {
@@ -91,7 +91,7 @@ impl Client {
     /// Returns the chain id, and a node in `rack` for each of these partitions that has an in-sync replica there.
     pub fn replicas_in_rack(
         &self,
-        key: &TopicKey,
+        key: &TopicNameOrId,
         partitions: &[PartitionIndex],
         rack: &str,
     ) -> Option<(TopicId, SortedMap<PartitionIndex, NodeId>)> {
@@ -105,7 +105,7 @@ impl Client {
     /// cut off both from the majority and from one of the partition's in-sync replicas.
     pub fn cut_off_partitions(
         &self,
-        key: &TopicKey,
+        key: &TopicNameOrId,
         partitions: &[PartitionIndex],
     ) -> Vec<PartitionIndex> {
         let Ok(chain) = self.local_chain(Read, key) else {
@@ -123,7 +123,7 @@ impl Client {
     async fn find_chains(
         &self,
         operation: Operation,
-        keys: Vec<&TopicKey>,
+        keys: Vec<&TopicNameOrId>,
     ) -> Vec<Result<Arc<Chain>, FetchError>> {
         let mut chains = Vec::with_capacity(keys.len());
         let mut lookup = TopicLookup::default();
@@ -140,13 +140,13 @@ impl Client {
         chains
     }
 
-    fn local_chain(&self, operation: Operation, key: &TopicKey) -> Result<Chain, FetchError> {
+    fn local_chain(&self, operation: Operation, key: &TopicNameOrId) -> Result<Chain, FetchError> {
         match key {
-            TopicKey::Name(name) => {
+            TopicNameOrId::Name(name) => {
                 let topics = &self.authorize(operation, Topic(name))?.topics;
                 Ok(topics.chain(&topics.topic(name)?))
             }
-            TopicKey::Id(id) => {
+            TopicNameOrId::Id(id) => {
                 self.has_all_rights()?;
                 let chain = self.services.topics.chain_by_id(*id);
                 let chain = chain.ok_or(FetchError::UnknownTopic(TopicRef::Id(*id)))?;

@@ -3,7 +3,7 @@
 use broker_api::error::{NodeError, TopicError};
 use broker_api::{FOLLOWED_PARTITIONS_MAX, TopicSet};
 use broker_gossip::SyncObstacle;
-use broker_nodes::directory::{NodeNames, NodeSyntax};
+use broker_nodes::directory::{NodeIdSyntax, NodeNames};
 use model::{ClusterId, Mode, NodeId, Timestamp, TopicName};
 use seglog::Health;
 use sorted::SortedMap;
@@ -107,7 +107,7 @@ impl Client {
 
     /// Returns the node with this id or name. Needs a valid login where one is required, because the error reveals the
     /// cluster's nodes.
-    pub fn resolve_node(&self, text: &str, syntax: NodeSyntax) -> Result<NodeId, NodeError> {
+    pub fn resolve_node(&self, text: &str, syntax: NodeIdSyntax) -> Result<NodeId, NodeError> {
         self.has_all_rights()?;
         self.node_names().resolve(text, syntax)
     }
@@ -117,7 +117,7 @@ impl Client {
         self.has_all_rights()?;
         match text {
             "." => Ok(self.services.node.id()),
-            _ => self.node_names().resolve_known(text, NodeSyntax::Lenient),
+            _ => self.node_names().resolve_known(text, NodeIdSyntax::Lenient),
         }
     }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use broker_api::error::MqttError;
 use broker_mqtt::{
-    MqttBulkDeletion, MqttCaller, MqttConnect, MqttConnection, MqttFollower, MqttPublish,
+    MqttBulkDeletion, MqttCaller, MqttConnect, MqttConnection, MqttFilterStream, MqttPublish,
     MqttRecord, MqttRetainedDeletion, MqttRetainedList, MqttRetainedScope, MqttSession,
     MqttSessionList,
 };
@@ -92,7 +92,7 @@ impl Client {
         filters: Vec<Filter>,
         wants_retained: bool,
         cursor: Option<String>,
-    ) -> Call<'_, MqttFollower, MqttError> {
+    ) -> Call<'_, MqttFilterStream, MqttError> {
         call_boxed(self.authorize_login(), |services| {
             (services.mqtt).follow_filters(self.mqtt_caller(), filters, wants_retained, cursor)
         })

@@ -60,7 +60,7 @@ async fn a_full_response_has_the_bounds_of_partitions_on_other_nodes() {
         other.publish(publish, Acks::Usual).await.unwrap();
         request
             .topics
-            .push((TopicKey::Name(name), positions.clone()));
+            .push((TopicNameOrId::Name(name), positions.clone()));
     }
     let parts = other.read_chains(&request).await;
     let parts: Vec<_> = parts.into_iter().map(Result::unwrap).collect();

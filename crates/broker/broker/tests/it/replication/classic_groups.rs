@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{ClassicError, Client, CommittedOffset, OffsetError, PartitionMap};
+use broker::{ClassicGroupError, Client, CommittedOffset, OffsetError, PartitionMap};
 use groups::consumer_protocol::{
     decode_assignment, decode_subscription, encode_assignment, encode_subscription,
 };
@@ -22,7 +22,7 @@ async fn join(
     client: &Client,
     group: &GroupName,
     topics: &[&str],
-) -> Result<MemberFence, ClassicError> {
+) -> Result<MemberFence, ClassicGroupError> {
     let topics = || topics.iter().map(|name| topic(name));
     let joining = client.classic_join(JoinRequest {
         group: group.clone(),
@@ -78,9 +78,9 @@ async fn group_of(client: &Client, node: NodeId) -> GroupName {
     names[at].parse().unwrap()
 }
 
-fn code<T>(result: Result<T, ClassicError>) -> Option<ErrorCode> {
+fn code<T>(result: Result<T, ClassicGroupError>) -> Option<ErrorCode> {
     match result {
-        Err(ClassicError::Failed(error)) => Some(error.code()),
+        Err(ClassicGroupError::Failed(error)) => Some(error.code()),
         _ => None,
     }
 }

@@ -1,6 +1,6 @@
 //! Readers that name their rack are served by an in-sync replica there.
 
-use broker::{ChainReadRequest, FetchError, TopicKey};
+use broker::{ChainReadRequest, FetchError, TopicNameOrId};
 use model::Mode;
 
 use super::*;
@@ -22,7 +22,7 @@ async fn a_follower_serves_its_rack_without_calling_the_leader() {
     let (hub, nodes) = three_racks().await;
     let created = nodes[0].create(replicated_topic("news", 1, 3)).await;
     until_applied(&nodes).await;
-    let key = TopicKey::Name(created.name.clone());
+    let key = TopicNameOrId::Name(created.name.clone());
     let index = PartitionIndex(0);
     let near = |rack| {
         nodes[0]
@@ -74,7 +74,7 @@ async fn a_replica_whose_disk_hangs_refers_its_readers_to_a_healthy_one() {
         let created = nodes[0].create(topic_in_mode("news", mode, Some(3))).await;
         until_applied(&nodes).await;
         nodes.iter().for_each(ClusterNode::report_health);
-        let key = TopicKey::Name(created.name.clone());
+        let key = TopicNameOrId::Name(created.name.clone());
         let index = PartitionIndex(0);
         let near = |asked: &ClusterNode| {
             let (_, near) = asked.replicas_in_rack(&key, &[index], "a").unwrap();

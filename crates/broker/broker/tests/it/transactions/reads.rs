@@ -10,7 +10,7 @@ use crate::node::{Engine, Node};
 
 async fn read_chain(client: &Client, name: &TopicName, isolation: Isolation) -> ChainReadResult {
     let mut request = request(&[(0, Offset::ZERO)], Duration::ZERO);
-    request.topics[0].0 = broker::TopicKey::Name(name.clone());
+    request.topics[0].0 = broker::TopicNameOrId::Name(name.clone());
     request.isolation = isolation;
     request.max_bytes = 1 << 20;
     client.read_chains(&request).await.remove(0).unwrap()

@@ -9,7 +9,7 @@ use terminal::exit::{Failure, Outcome};
 use crate::bench::nodes;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) struct Usage {
+pub(super) struct ResourceUsage {
     /// User plus system CPU time.
     pub processor: Duration,
     /// Loopback traffic of all processes on the machine. Available only on Linux.
@@ -18,7 +18,7 @@ pub(super) struct Usage {
     pub memory: u64,
 }
 
-impl Usage {
+impl ResourceUsage {
     pub(super) fn of(cluster: &Cluster) -> Outcome<Self> {
         let mut usage = Self {
             loopback_bytes: NATIVE.loopback_bytes(),

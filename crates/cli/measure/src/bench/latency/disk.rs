@@ -7,7 +7,7 @@ use std::time::Duration;
 use terminal::exit::{Failure, Outcome};
 use traffic::histogram::LatencyHistogram;
 
-use crate::bench::machine::SmallWrites;
+use crate::bench::machine::FsyncSampler;
 
 /// Interval between writes, long enough to add little disk load.
 const EVERY: Duration = Duration::from_millis(10);
@@ -20,7 +20,7 @@ pub(super) struct DiskProbe {
 }
 
 impl DiskProbe {
-    pub(super) fn start(mut writes: SmallWrites) -> Self {
+    pub(super) fn start(mut writes: FsyncSampler) -> Self {
         let (stop_sender, ended) = channel();
         let thread = spawn(move || {
             let mut times = LatencyHistogram::default();

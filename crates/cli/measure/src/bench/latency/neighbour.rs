@@ -31,7 +31,7 @@ impl BackgroundLoad {
     pub(super) async fn start(address: SocketAddr, topic: &str, rate: u64) -> Outcome<Self> {
         let connection = Connection::open(address).await?;
         let published = Arc::new(AtomicU64::new(0));
-        let batch = Batch::new(topic, rate);
+        let batch = PeriodicRequest::new(topic, rate);
         let task = tokio::spawn(publish(connection, batch, Arc::clone(&published)));
         Ok(Self {
             task,
@@ -59,14 +59,14 @@ impl BackgroundLoad {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-struct Batch {
+struct PeriodicRequest {
     request: Bytes,
     /// Payload bytes per request.
     bytes: u64,
     every: Duration,
 }
 
-impl Batch {
+impl PeriodicRequest {
     fn new(topic: &str, rate: u64) -> Self {
         let message = RECORD_BYTES as u64;
         let messages = (rate / BATCHES_PER_SECOND / message).clamp(1, MESSAGES_PER_BATCH_MAX);
@@ -80,7 +80,11 @@ impl Batch {
 }
 
 /// Publishes until a request fails. After a stall it catches up, like a real client with a backlog.
-async fn publish(mut connection: Connection, batch: Batch, published: Arc<AtomicU64>) -> Outcome {
+async fn publish(
+    mut connection: Connection,
+    batch: PeriodicRequest,
+    published: Arc<AtomicU64>,
+) -> Outcome {
     let mut schedule = Schedule::new(batch.every);
     loop {
         schedule.next().await;
@@ -96,7 +100,7 @@ mod tests {
     #[test]
     fn batch_size_and_interval_give_the_requested_byte_rate() {
         for (rate, messages) in [(100, 1), (51_200, 1), (20_000_000, 390), (u64::MAX, 16_384)] {
-            let batch = Batch::new("other", rate);
+            let batch = PeriodicRequest::new("other", rate);
             assert_eq!(batch.bytes, messages * 1024, "{rate}");
             let reached = batch.bytes as f64 / batch.every.as_secs_f64();
             let error = (reached / rate as f64 - 1.0).abs();

@@ -4,11 +4,11 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::publish::input::Reader;
-use crate::publish::testing::{ReadInput, read_csv};
+use crate::publish::testing::{ParsedInput, read_csv};
 
 /// Reads the input whole and byte by byte, which must not matter.
 #[track_caller]
-fn read(input: impl AsRef<[u8]>) -> ReadInput {
+fn read(input: impl AsRef<[u8]>) -> ParsedInput {
     let [whole, slowly] = [usize::MAX, 1].map(|size| read_csv(input.as_ref(), size, None));
     assert_eq!(whole, slowly);
     whole

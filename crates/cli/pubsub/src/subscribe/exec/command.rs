@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::JobSlots;
-use super::failed_topic::{Cause, FailedTopic};
+use super::failed_topic::{FailedTopic, FailureCause};
 use super::process::Process;
 use super::queue::JobEnd;
 
@@ -73,7 +73,10 @@ impl CommandHandler {
         };
         let end = match opened {
             OpenResult::Message(bytes) => self.run_until_done(message, &bytes).await?,
-            OpenResult::Unopenable(why) => self.give_up(message, &Cause::Unopenable(why)).await?,
+            OpenResult::Unopenable(why) => {
+                self.give_up(message, &FailureCause::Unopenable(why))
+                    .await?
+            }
             OpenResult::Unchanged | OpenResult::Skipped => {
                 let bytes = contents(message)?.1.unwrap_or_default();
                 self.run_until_done(message, &bytes).await?
@@ -106,7 +109,9 @@ impl CommandHandler {
             }
             check_started(code, message)?;
             if runs > self.retries {
-                return self.give_up(message, &Cause::Command { code, runs }).await;
+                return self
+                    .give_up(message, &FailureCause::Command { code, runs })
+                    .await;
             }
 
             let pause = backoff.next_delay();
@@ -124,7 +129,7 @@ impl CommandHandler {
         }
     }
 
-    async fn give_up(&self, message: &RecordAnswer<'_>, cause: &Cause) -> Outcome<JobEnd> {
+    async fn give_up(&self, message: &RecordAnswer<'_>, cause: &FailureCause) -> Outcome<JobEnd> {
         match &self.failed_topic {
             Some(topic) => topic.set_aside(message, cause).await,
             None => Err(Failure::failed(format!(

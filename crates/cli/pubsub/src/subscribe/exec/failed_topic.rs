@@ -45,7 +45,7 @@ pub(super) struct FailedTopic {
 }
 
 #[derive(Debug)]
-pub(super) enum Cause {
+pub(super) enum FailureCause {
     Command { code: i32, runs: u32 },
     Unopenable(OpenError),
 }
@@ -68,7 +68,7 @@ impl FailedTopic {
     pub(super) async fn set_aside(
         &self,
         message: &RecordAnswer<'_>,
-        cause: &Cause,
+        cause: &FailureCause,
     ) -> Outcome<JobEnd> {
         let mut form = FailedRecordForm::Whole;
         let mut attempts = 0;
@@ -158,7 +158,7 @@ impl FailedTopic {
     fn record(
         &self,
         original: &RecordAnswer<'_>,
-        cause: &Cause,
+        cause: &FailureCause,
         form: FailedRecordForm,
     ) -> Outcome<PublishRequest> {
         let mut record = PublishRequest {
@@ -213,7 +213,7 @@ impl FailedTopic {
     fn headers(
         &self,
         original: &RecordAnswer<'_>,
-        cause: &Cause,
+        cause: &FailureCause,
         form: FailedRecordForm,
     ) -> impl Iterator<Item = (String, Vec<HeaderValue>)> {
         let mut headers = vec![
@@ -224,10 +224,10 @@ impl FailedTopic {
         ];
         headers.extend(self.group.clone().map(|group| ("group", group)));
         match cause {
-            Cause::Command { code, runs } => {
+            FailureCause::Command { code, runs } => {
                 headers.extend([("exit-code", code.to_string()), ("runs", runs.to_string())]);
             }
-            Cause::Unopenable(why) => {
+            FailureCause::Unopenable(why) => {
                 headers.extend([("unopened", why.to_string()), ("runs", "0".to_owned())]);
             }
         }
@@ -246,7 +246,7 @@ impl FailedTopic {
     }
 }
 
-impl Cause {
+impl FailureCause {
     pub(super) fn describe(&self, place: &str) -> String {
         match self {
             Self::Command { code, runs } => {

@@ -8,14 +8,14 @@ use hark_client::consumer::{
 };
 use terminal::exit::Outcome;
 
-use super::queue::Queue;
+use super::queue::JobQueue;
 use super::source::{Demand, RECORDS_MAX};
 use crate::subscribe::idle::IdleMemberWarning;
 use crate::subscribe::{SubscribeArgs, TopicReader};
 
 #[derive(Debug)]
 pub(super) struct GroupSource {
-    pub(super) driver: MemberDriver<Queue>,
+    pub(super) driver: MemberDriver<JobQueue>,
     idle: IdleMemberWarning,
     /// Whether a job, poll or commit has succeeded since the last commit request. A new commit request is sent only
     /// then, so that a failing commit is not retried in a tight loop.
@@ -25,7 +25,8 @@ pub(super) struct GroupSource {
 impl GroupSource {
     pub(super) fn new(reader: &TopicReader, group: &str, args: &SubscribeArgs) -> Self {
         let membership = reader.membership(group, args);
-        let member = GroupMember::with_tracker(reader.topic.clone(), membership, Queue::default());
+        let member =
+            GroupMember::with_tracker(reader.topic.clone(), membership, JobQueue::default());
         Self {
             driver: MemberDriver::new(reader.context.client.clone(), member),
             idle: IdleMemberWarning::of(reader.origin),

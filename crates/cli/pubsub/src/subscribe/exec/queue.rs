@@ -20,7 +20,7 @@ type Message = RecordAnswer<'static>;
 type Key = (Option<String>, bool, String);
 
 #[derive(Debug, Default)]
-pub(super) struct Queue {
+pub(super) struct JobQueue {
     waiting: VecDeque<Job>,
     /// Keys of running messages. The next message with the same key waits.
     busy: SortedSet<Key>,
@@ -68,7 +68,7 @@ enum State {
     Unfinished,
 }
 
-impl Queue {
+impl JobQueue {
     pub(super) fn extend(&mut self, messages: Vec<Message>) {
         let partition = None;
         let job = |message| Job { message, partition };
@@ -224,7 +224,7 @@ impl Queue {
     }
 }
 
-impl OffsetTracker for Queue {
+impl OffsetTracker for JobQueue {
     fn fetched(&self) -> Option<&Positions> {
         self.fetched.as_ref()
     }

@@ -6,7 +6,7 @@ use http_api::PollAnswer;
 use terminal::exit::Outcome;
 
 use super::group::GroupSource;
-use super::queue::Queue;
+use super::queue::JobQueue;
 use super::standalone::StandaloneSource;
 use crate::subscribe::{SubscribeArgs, TopicReader};
 
@@ -43,14 +43,14 @@ impl MessageSource {
         }
     }
 
-    pub(super) fn queue(&self) -> &Queue {
+    pub(super) fn queue(&self) -> &JobQueue {
         match self {
             Self::Group(source) => &source.driver.member.progress,
             Self::Standalone(source) => &source.queue,
         }
     }
 
-    pub(super) fn queue_mut(&mut self) -> &mut Queue {
+    pub(super) fn queue_mut(&mut self) -> &mut JobQueue {
         match self {
             Self::Group(source) => &mut source.driver.member.progress,
             Self::Standalone(source) => &mut source.queue,

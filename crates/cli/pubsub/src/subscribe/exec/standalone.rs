@@ -8,16 +8,16 @@ use http_api::PollAnswer;
 use terminal::exit::{Failure, Outcome};
 use tokio::task::JoinSet;
 
-use super::queue::Queue;
+use super::queue::JobQueue;
 use super::source::{Demand, RECORDS_MAX};
 use crate::subscribe::TopicReader;
-use crate::subscribe::held_back::StalledCursor;
+use crate::subscribe::held_back::StallDetector;
 
 type PollResult = Result<PollAnswer<'static>, CallError>;
 
 #[derive(Debug)]
 pub(super) struct StandaloneSource {
-    pub(super) queue: Queue,
+    pub(super) queue: JobQueue,
     /// The topics of the last response. They are parsed only if `can_pause_topics` is true.
     pub(super) topics: Topics,
     can_pause_topics: bool,
@@ -34,7 +34,7 @@ pub(super) struct StandaloneSource {
 impl StandaloneSource {
     pub(super) fn new(reader: &TopicReader, can_pause_topics: bool) -> Self {
         Self {
-            queue: Queue::default(),
+            queue: JobQueue::default(),
             topics: Topics::new(reader.topic.clone()),
             can_pause_topics,
             cursor: reader.bookmark.get(),
@@ -109,7 +109,7 @@ impl StandaloneSource {
             self.paused.complete(&mut answer)?;
             // The cursor may stand still only because topics are paused. Reset the stall detection, so that it does not
             // blame an open transaction.
-            reader.held_back = StalledCursor::default();
+            reader.held_back = StallDetector::default();
         }
         reader.on_poll(&mut answer)?;
 

@@ -22,7 +22,7 @@ use tokio::sync::watch;
 use tokio::task::{JoinError, JoinSet};
 use tokio::time::timeout;
 
-use super::post::{Delivery, Poster, Webhook};
+use super::post::{Delivery, Webhook, WebhookSender};
 use super::stderr::StderrTail;
 use super::{QueueSource, note_lost, while_leased};
 use crate::subscribe::exec::{Invocation, KILL_AFTER, Phase, SIGNAL_BASE, check_started, place};
@@ -35,7 +35,7 @@ const EXIT_REJECT: i32 = 65;
 #[derive(Debug)]
 pub(super) enum JobAction {
     Exec(String),
-    Post(Box<Poster>),
+    Post(Box<WebhookSender>),
 }
 
 #[derive(Debug)]

@@ -22,7 +22,7 @@ use terminal::units::Span;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep_until};
 
-use self::breaker::{Breaker, Decision, Fault, FaultKind, Ticket};
+use self::breaker::{CircuitBreaker, Decision, Fault, FaultKind, Ticket};
 pub(super) use self::endpoint::Webhook;
 use self::endpoint::{Endpoint, ReplyKind};
 use crate::subscribe::exec::{Phase, during};
@@ -68,9 +68,9 @@ pub(in crate::subscribe) struct PostArgs {
 
 /// The state that the jobs of `--post` share.
 #[derive(Debug)]
-pub(super) struct Poster {
+pub(super) struct WebhookSender {
     endpoint: Endpoint,
-    breaker: Mutex<Breaker>,
+    breaker: Mutex<CircuitBreaker>,
     changes: Notify,
     max_block: Duration,
     client: Client,
@@ -86,7 +86,7 @@ pub(super) struct Delivery<'a> {
     pub(super) is_lease_lost: &'a AtomicBool,
 }
 
-impl Poster {
+impl WebhookSender {
     /// Returns `None` without `--post`.
     pub(super) fn new(
         args: &PostArgs,
@@ -105,7 +105,7 @@ impl Poster {
         let secrets = WebhookSecrets::load(args.webhook_secret_file.as_deref())?;
         Ok(Some(Self {
             endpoint: Endpoint::new(url, secrets, timeout)?,
-            breaker: Mutex::new(Breaker::new(jobs_max, Instant::now())),
+            breaker: Mutex::new(CircuitBreaker::new(jobs_max, Instant::now())),
             changes: Notify::new(),
             max_block: args.post_max_block.map_or(Duration::MAX, |span| span.0),
             client: client.clone(),
@@ -213,7 +213,7 @@ impl Poster {
     }
 
     /// Changes the breaker, and wakes the jobs that wait for it.
-    fn update<T>(&self, change: impl FnOnce(&mut Breaker) -> T) -> T {
+    fn update<T>(&self, change: impl FnOnce(&mut CircuitBreaker) -> T) -> T {
         let result = change(&mut self.breaker.lock());
         self.changes.notify_waiters();
         result

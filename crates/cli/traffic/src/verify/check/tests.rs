@@ -205,11 +205,11 @@ fn only_acknowledged_or_previously_read_messages_must_exist() {
 #[test]
 fn gaps_fill_in_any_order_and_are_bounded() {
     let mut track = SeriesProgress::default();
-    assert_eq!(track.meet(0), Order::Forward);
-    assert_eq!(track.meet(10), Order::Forward);
+    assert_eq!(track.meet(0), ArrivalOrder::Forward);
+    assert_eq!(track.meet(10), ArrivalOrder::Forward);
     for number in [5, 1, 9, 2, 3, 4, 8, 7, 6] {
-        assert_eq!(track.meet(number), Order::Late, "{number}");
-        assert_eq!(track.meet(number), Order::Again, "{number}");
+        assert_eq!(track.meet(number), ArrivalOrder::Late, "{number}");
+        assert_eq!(track.meet(number), ArrivalOrder::Again, "{number}");
     }
     assert!(track.gaps.is_empty());
 

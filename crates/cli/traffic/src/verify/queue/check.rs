@@ -22,8 +22,8 @@ const CLOCK_TOLERANCE: u32 = 100;
 #[derive(Debug, Default)]
 pub(super) struct QueueChecker {
     jobs: SortedMap<JobId, JobHistory>,
-    /// The text and the expiry of the latest lease that was live in each [`Scope`].
-    holders: SortedMap<Scope, (String, Duration)>,
+    /// The text and the expiry of the latest lease that was live in each [`ExclusionScope`].
+    holders: SortedMap<ExclusionScope, (String, Duration)>,
     /// For each key, the delivered job with the highest sequence number, and the time of its first delivery.
     newest: SortedMap<String, (JobId, Duration)>,
 }
@@ -65,7 +65,7 @@ struct JobHistory {
 
 /// A set of jobs of which at most one may have a live lease at any time.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Scope {
+enum ExclusionScope {
     Key(String),
     Job(JobId),
 }
@@ -90,7 +90,7 @@ impl QueueChecker {
     }
 
     /// Records that the response to a take or an extension request has confirmed a lease. Returns
-    /// [`Problem::Overlapping`] if the lease's [`Scope`] has another live lease.
+    /// [`Problem::Overlapping`] if the lease's [`ExclusionScope`] has another live lease.
     pub(super) fn hold(&mut self, lease: &Lease, request: RoundTrip) -> Option<Problem> {
         let expiry = lease.expiry(request);
         if expiry <= request.received {
@@ -177,8 +177,10 @@ impl Lease {
         request.sent + self.duration - self.duration / CLOCK_TOLERANCE
     }
 
-    fn scope(&self) -> Scope {
-        self.key.clone().map_or(Scope::Job(self.job), Scope::Key)
+    fn scope(&self) -> ExclusionScope {
+        self.key
+            .clone()
+            .map_or(ExclusionScope::Job(self.job), ExclusionScope::Key)
     }
 }
 

@@ -1,8 +1,8 @@
 use super::*;
 
-fn source(number: usize) -> Source {
+fn source(number: usize) -> SourceAddress {
     let number = u32::try_from(number).unwrap();
-    Source::of(std::net::Ipv4Addr::from_bits(number).into())
+    SourceAddress::of(std::net::Ipv4Addr::from_bits(number).into())
 }
 
 fn is_evicted(slot: &mut HandshakeSlot) -> bool {

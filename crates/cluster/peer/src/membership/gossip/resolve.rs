@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
 use sorted::{Order as _, SortedMap};
-use tasks::Concurrently as _;
+use tasks::ConcurrentStreamExt as _;
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 

@@ -40,7 +40,7 @@ const INITIAL_SPEEDUP: u32 = 16;
 const CLAIM_BYTES_MIN: usize = 37 + 2 + 1;
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Body {
+pub(super) enum SyncMessage {
     Compare {
         from: NodeId,
         fingerprint: u64,
@@ -76,7 +76,7 @@ impl Swim {
         let with = self.member_list.keys().nth(place).copied();
         if let Some(with) = with {
             let ours = self.full_state();
-            let body = write(&Body::Compare {
+            let body = write(&SyncMessage::Compare {
                 from: self.me.node,
                 fingerprint: fingerprint(&ours, [self.me.node, with]),
             });
@@ -97,25 +97,29 @@ impl Swim {
         let answer = match read(body) {
             // This node was isolated, and will discard its membership state when it rejoins. So it neither sends its
             // own state nor merges the peer's.
-            Some(Body::Compare { .. } | Body::Push(_)) if self.health.must_rejoin() => {
-                Some(Body::Same)
+            Some(SyncMessage::Compare { .. } | SyncMessage::Push(_))
+                if self.health.must_rejoin() =>
+            {
+                Some(SyncMessage::Same)
             }
-            Some(Body::Compare {
+            Some(SyncMessage::Compare {
                 from,
                 fingerprint: theirs,
             }) => {
                 let ours = self.full_state();
                 if fingerprint(&ours, [self.me.node, from]) == theirs {
-                    Some(Body::Same)
+                    Some(SyncMessage::Same)
                 } else {
-                    Some(Body::FullState(ours))
+                    Some(SyncMessage::FullState(ours))
                 }
             }
-            Some(Body::Push(claims)) => {
+            Some(SyncMessage::Push(claims)) => {
                 self.merge(now, claims);
-                Some(Body::Same)
+                Some(SyncMessage::Same)
             }
-            Some(Body::Message(message)) => Some(Body::Messages(self.on_called(now, &message))),
+            Some(SyncMessage::Message(message)) => {
+                Some(SyncMessage::Messages(self.on_called(now, &message)))
+            }
             _ => {
                 self.counters.malformed += 1;
                 None
@@ -128,19 +132,19 @@ impl Swim {
 
     pub(super) fn on_exchanged(&mut self, now: Instant, with: NodeId, answer: Option<Bytes>) {
         match answer.as_deref().map(read) {
-            None | Some(Some(Body::Same)) => {}
-            Some(Some(Body::FullState(_))) if self.health.must_rejoin() => {}
-            Some(Some(Body::FullState(theirs))) => {
+            None | Some(Some(SyncMessage::Same)) => {}
+            Some(Some(SyncMessage::FullState(_))) if self.health.must_rejoin() => {}
+            Some(Some(SyncMessage::FullState(theirs))) => {
                 let both = [self.me.node, with];
                 let before = fingerprint(&theirs, both);
                 self.merge(now, theirs);
                 let ours = self.full_state();
                 if fingerprint(&ours, both) != before {
-                    let body = write(&Body::Push(ours));
+                    let body = write(&SyncMessage::Push(ours));
                     self.outputs.push_back(Output::Exchange { with, body });
                 }
             }
-            Some(Some(Body::Messages(messages))) => {
+            Some(Some(SyncMessage::Messages(messages))) => {
                 for message in messages {
                     self.read_by_call(now, &message);
                 }
@@ -186,15 +190,15 @@ fn fingerprint(claims: &[Member<MemberId>], except: [NodeId; 2]) -> u64 {
     })
 }
 
-pub(super) fn write(body: &Body) -> Bytes {
+pub(super) fn write(body: &SyncMessage) -> Bytes {
     let mut to = Writer::default();
     match body {
-        Body::Compare { from, fingerprint } => to.u8(COMPARE).put(from).put(fingerprint),
-        Body::Push(claims) => to.u8(PUSH).put(claims),
-        Body::Same => to.u8(SAME),
-        Body::FullState(claims) => to.u8(FULL_STATE).put(claims),
-        Body::Message(message) => to.u8(MESSAGE).raw(message),
-        Body::Messages(messages) => messages.iter().fold(to.u8(MESSAGES), |to, message| {
+        SyncMessage::Compare { from, fingerprint } => to.u8(COMPARE).put(from).put(fingerprint),
+        SyncMessage::Push(claims) => to.u8(PUSH).put(claims),
+        SyncMessage::Same => to.u8(SAME),
+        SyncMessage::FullState(claims) => to.u8(FULL_STATE).put(claims),
+        SyncMessage::Message(message) => to.u8(MESSAGE).raw(message),
+        SyncMessage::Messages(messages) => messages.iter().fold(to.u8(MESSAGES), |to, message| {
             let length = u16::try_from(message.len()).unwrap_or(u16::MAX);
             to.put(&length).raw(message)
         }),
@@ -202,18 +206,18 @@ pub(super) fn write(body: &Body) -> Bytes {
     to.finish().into()
 }
 
-fn read(bytes: &[u8]) -> Option<Body> {
+fn read(bytes: &[u8]) -> Option<SyncMessage> {
     let mut from = Reader::new(bytes);
     let body = match from.u8().ok()? {
-        COMPARE => Body::Compare {
+        COMPARE => SyncMessage::Compare {
             from: from.get().ok()?,
             fingerprint: from.get().ok()?,
         },
-        PUSH => Body::Push(read_claims(&mut from)?),
-        SAME => Body::Same,
-        FULL_STATE => Body::FullState(read_claims(&mut from)?),
-        MESSAGE => Body::Message(from.rest()),
-        MESSAGES => Body::Messages(read_messages(&mut from)?),
+        PUSH => SyncMessage::Push(read_claims(&mut from)?),
+        SAME => SyncMessage::Same,
+        FULL_STATE => SyncMessage::FullState(read_claims(&mut from)?),
+        MESSAGE => SyncMessage::Message(from.rest()),
+        MESSAGES => SyncMessage::Messages(read_messages(&mut from)?),
         _ => return None,
     };
     from.finish().is_ok().then_some(body)
@@ -293,7 +297,7 @@ mod tests {
     proptest! {
         #[test]
         fn exchange_bodies_round_trip(seeds in prop::collection::vec(any::<(u16, u8)>(), 0..30), fingerprint: u64, cut: prop::sample::Index) {
-            let bodies = [Body::Compare { from: NodeId(7), fingerprint }, Body::Same, Body::Push(claims(&seeds)), Body::FullState(claims(&seeds))];
+            let bodies = [SyncMessage::Compare { from: NodeId(7), fingerprint }, SyncMessage::Same, SyncMessage::Push(claims(&seeds)), SyncMessage::FullState(claims(&seeds))];
             for body in bodies {
                 let bytes = write(&body);
                 prop_assert_eq!(read(&bytes[..cut.index(bytes.len())]), None);
@@ -303,7 +307,7 @@ mod tests {
 
         #[test]
         fn a_flipped_bit_is_rejected_or_round_trips(seeds in prop::collection::vec(any::<(u16, u8)>(), 0..30), place: prop::sample::Index, bit in 0_u8..8) {
-            for body in [Body::Compare { from: NodeId(7), fingerprint: 7 }, Body::Push(claims(&seeds)), Body::FullState(claims(&seeds))] {
+            for body in [SyncMessage::Compare { from: NodeId(7), fingerprint: 7 }, SyncMessage::Push(claims(&seeds)), SyncMessage::FullState(claims(&seeds))] {
                 let mut bytes = write(&body).to_vec();
                 let place = place.index(bytes.len());
                 bytes[place] ^= 1 << bit;

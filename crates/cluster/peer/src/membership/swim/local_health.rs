@@ -13,7 +13,7 @@ use model::Instant;
 use super::Swim;
 use crate::membership::MemberId;
 use crate::membership::codec::WireCodec;
-use crate::membership::random::EngineRng;
+use crate::membership::random::FocaRng;
 
 /// The maximum local health score. Each step adds 50 % to the suspicion timeout, so the timeout is at most three times
 /// the configured value.
@@ -217,7 +217,7 @@ impl Swim {
     pub(super) fn rejoin(&mut self, now: Instant, heard: MemberId) {
         let renewed = foca::Identity::renew(&self.me).unwrap_or(self.me);
         let config = self.profile.config(self.member_list.len() + 1);
-        self.engine = Foca::new(renewed, config, EngineRng(self.random.fork()), WireCodec);
+        self.engine = Foca::new(renewed, config, FocaRng(self.random.fork()), WireCodec);
         self.timers.forget_engine();
         self.health = LocalHealth {
             steps: self.health.steps,

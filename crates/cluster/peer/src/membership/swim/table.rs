@@ -13,7 +13,7 @@ use crate::membership::view::{Liveness, MemberRow};
 
 /// The state of a member that foca knows.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Row {
+pub(super) struct SwimMember {
     pub(super) id: MemberId,
     pub(super) state: State,
     /// The member's refutation counter (SWIM's incarnation number).
@@ -56,7 +56,7 @@ impl Swim {
             let is_same = before
                 .is_some_and(|row| row.state == member.state() && row.id.process() == id.process());
             self.changed |= !is_same || before.is_some_and(|row| row.id.address != id.address);
-            let row = Row {
+            let row = SwimMember {
                 id,
                 state: member.state(),
                 counter: member.incarnation(),

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use foca::{Header, Message};
 use model::{Instant, NodeId};
 
-use super::exchange::{Body, write};
+use super::exchange::{SyncMessage, write};
 use super::{Output, Swim};
 use crate::membership::MemberId;
 use crate::membership::codec::{self, DecodedMessage};
@@ -21,7 +21,7 @@ const PROBES_UNTIL_LOST: u8 = 5;
 
 /// Tracks the transport over which a node's acks arrive.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct TransportState {
+pub(super) struct TcpFallbackState {
     /// Consecutive probes that were acked only over TCP.
     by_call_only: u8,
     /// The number of the last probe counted.
@@ -37,7 +37,7 @@ pub(super) struct Reply {
     messages: Vec<Bytes>,
 }
 
-impl TransportState {
+impl TcpFallbackState {
     pub(super) const fn are_datagrams_lost(self) -> bool {
         self.by_call_only >= PROBES_UNTIL_LOST
     }
@@ -67,7 +67,7 @@ impl Swim {
             return;
         }
         let transport = self.member_list.get(&to.node).map(|known| known.transport);
-        if transport.is_some_and(TransportState::need_calls) {
+        if transport.is_some_and(TcpFallbackState::need_calls) {
             self.call_with(to.node, message.clone());
         }
         self.outputs.push_back(Output::Send {
@@ -139,7 +139,7 @@ impl Swim {
     }
 
     fn call_with(&mut self, with: NodeId, message: Bytes) {
-        let body = write(&Body::Message(message));
+        let body = write(&SyncMessage::Message(message));
         self.outputs.push_back(Output::Exchange { with, body });
     }
 }
@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn udp_counts_as_blocked_when_acks_arrive_only_over_tcp() {
-        let mut transport = TransportState::default();
+        let mut transport = TcpFallbackState::default();
         for probe in 0..5 {
             assert_eq!(transport.need_calls(), probe >= 2, "{probe}");
             assert!(!transport.are_datagrams_lost());

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 const RECENT: usize = 8;
 
 #[derive(Debug, Default)]
-pub(super) struct RoundTrip(Mutex<Samples>);
+pub(super) struct RoundTripEstimator(Mutex<Samples>);
 
 #[derive(Debug, Default)]
 struct Samples {
@@ -18,7 +18,7 @@ struct Samples {
     recent: VecDeque<Duration>,
 }
 
-impl RoundTrip {
+impl RoundTripEstimator {
     pub(super) fn smoothed(&self) -> Option<Duration> {
         self.0.lock().smoothed
     }
@@ -44,7 +44,7 @@ mod tests {
 
     #[test]
     fn an_outlier_moves_the_mean_but_not_the_minimum() {
-        let round_trip = RoundTrip::default();
+        let round_trip = RoundTripEstimator::default();
         assert_eq!((round_trip.smoothed(), round_trip.least()), (None, None));
         for millis in [8, 800, 9] {
             round_trip.add(Duration::from_millis(millis));

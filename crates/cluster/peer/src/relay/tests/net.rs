@@ -13,8 +13,8 @@ use sorted::{SortedMap, SortedSet};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
-    Admission, CallError, Caller, DeliveryState, DirectLinks, Routes, SentFlag, Service,
-    ServiceLane, Services, answer_passed,
+    AdmissionPolicy, CallError, CallHandler, Caller, DeliveryState, DirectLinks, Routes, SentFlag,
+    Service, ServiceLane, answer_passed,
 };
 
 /// The time that a message takes on a link that is not slowed down.
@@ -197,7 +197,7 @@ impl DirectLinks for Port {
     }
 }
 
-impl Services for Echo {
+impl CallHandler for Echo {
     fn handle(&self, from: Caller, _: Service, body: Bytes) -> BoxFuture<'_, Bytes> {
         let millis = String::from_utf8_lossy(&body).parse().unwrap();
         let answer = Bytes::from(format!("to {}", from.node().unwrap().0));
@@ -207,7 +207,7 @@ impl Services for Echo {
     }
 }
 
-impl Admission for Gate {
+impl AdmissionPolicy for Gate {
     fn claim(&self) -> PeerIdentity {
         caller(0).claim
     }

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use broker::{FailedCopies, TimestampRules};
+use broker::{DeadLetterSources, TimestampRules};
 use bytes::Bytes;
 use compress::DecompressError;
 use kafka_protocol::ResponseError::{
@@ -16,7 +16,7 @@ use wire::batch::{HEADER_BYTES, RecordFault};
 use wire::{Batch, BatchError, Compression};
 
 use super::fixed;
-use crate::append_order::{OrderingMark, Position};
+use crate::append_order::{OrderingMark, ProducerPosition};
 use crate::error::KafkaError;
 
 /// The positions of two header fields. The checksum covers everything after itself.
@@ -24,7 +24,7 @@ const CRC: Range<usize> = 17..21;
 const MAX_TIMESTAMP: Range<usize> = 35..43;
 
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Rules {
+pub(super) struct BatchRules {
     pub(super) allows_zstd: bool,
     pub(super) needs_keys: bool,
     /// The maximum number of records without a key that a rejection lists.
@@ -52,7 +52,7 @@ pub(super) fn mark(records: &[u8]) -> Option<OrderingMark> {
     Some(match base.filter(|_| producer.0 >= 0) {
         Some(base) => {
             let count = raw::batch_record_count(header).cast_unsigned();
-            let at = |sequence| Position { producer, sequence };
+            let at = |sequence| ProducerPosition { producer, sequence };
             OrderingMark::Idempotent {
                 start: at(base),
                 end: at(base.wrapping_add(count)),
@@ -67,9 +67,9 @@ pub(super) fn mark(records: &[u8]) -> Option<OrderingMark> {
 /// Parses exactly one batch and decodes all its records, because an undecodable one would stop readers and compaction.
 pub(super) async fn check(
     records: Bytes,
-    rules: Rules,
+    rules: BatchRules,
     budget: &Budget,
-) -> Result<(Batch, FailedCopies), Rejection> {
+) -> Result<(Batch, DeadLetterSources), Rejection> {
     let batch = check_header(records, rules)?;
     if batch.header().compression == Compression::None {
         return check_records(batch, rules);
@@ -85,7 +85,7 @@ pub(super) fn missing() -> Rejection {
     fixed(InvalidRecord, "each partition needs exactly one batch").into()
 }
 
-fn check_header(records: Bytes, rules: Rules) -> Result<Batch, Rejection> {
+fn check_header(records: Bytes, rules: BatchRules) -> Result<Batch, Rejection> {
     let batch = match Batch::parse(records.clone()) {
         // Some clients set the base timestamp, but leave the batch's maximum timestamp unset. At this point the header
         // is known to be complete and its checksum correct, so the header can be patched.
@@ -118,10 +118,10 @@ fn check_header(records: Bytes, rules: Rules) -> Result<Batch, Rejection> {
 }
 
 /// Decodes and validates every record. Also corrects the largest timestamp in the header, on which searches by time rely.
-fn check_records(batch: Batch, rules: Rules) -> Result<(Batch, FailedCopies), Rejection> {
+fn check_records(batch: Batch, rules: BatchRules) -> Result<(Batch, DeadLetterSources), Rejection> {
     compress::check_portable(&batch)?;
     let records = compress::records(&batch)?;
-    let copies = FailedCopies::in_batch(&records);
+    let copies = DeadLetterSources::in_batch(&records);
 
     let mut newest = None;
     let mut lacks_keys = false;
@@ -231,7 +231,7 @@ mod tests {
             bytes.truncate(bytes.len() - cut);
             let bytes = with_max_timestamp(&bytes, max_timestamp);
             prop_assert_eq!(mark(&bytes).is_some(), bytes.len() >= HEADER_BYTES);
-            let rules = Rules { allows_zstd: true, needs_keys: false, keyless_max: 0, timestamps: TimestampRules::default(), now };
+            let rules = BatchRules { allows_zstd: true, needs_keys: false, keyless_max: 0, timestamps: TimestampRules::default(), now };
             if let Ok((batch, _)) = check_header(bytes, rules).and_then(|it| check_records(it, rules)) {
                 let records = compress::records(&batch).unwrap();
                 let newest = records.filter_map(|it| it.unwrap().1.timestamp).max();

@@ -9,7 +9,7 @@ use terminal::output::note;
 use user_input::invitation::Invitation;
 use user_input::settings::Settings;
 
-use super::issuer::{AUTHORITY_DIR, Invitee, Issuer, has_authority};
+use super::issuer::{AUTHORITY_DIR, CertificateIssuer, Invitee, has_authority};
 use super::{hub_status, lone_node, settings};
 
 /// Returns an invitation for each node. If `--server` is given, the invitations copy the settings of that hub.
@@ -51,7 +51,10 @@ pub(crate) fn issue(request: &InvitationRequest, settings: &Settings) -> Outcome
     invitations
 }
 
-fn issuer(request: &InvitationRequest, status: Option<&StatusAnswer>) -> Outcome<Issuer> {
+fn issuer(
+    request: &InvitationRequest,
+    status: Option<&StatusAnswer>,
+) -> Outcome<CertificateIssuer> {
     let dir = request.authority.as_deref();
     if let Some(status) = status {
         let hosts = request.nodes.iter().map(|it| it.address.clone());
@@ -64,7 +67,7 @@ fn issuer(request: &InvitationRequest, status: Option<&StatusAnswer>) -> Outcome
                 "the first node has run alone, and has no certificates; invite one node with `hark node invite` first",
             ));
         }
-        return Issuer::of_cluster(dir, status);
+        return CertificateIssuer::of_cluster(dir, status);
     }
 
     let dir = dir.unwrap_or_else(|| AUTHORITY_DIR.as_ref());
@@ -81,14 +84,14 @@ fn issuer(request: &InvitationRequest, status: Option<&StatusAnswer>) -> Outcome
             "hark: the new nodes get no settings of the others; to copy those of a hub, name it with --server",
         );
     }
-    Issuer::open(dir)
+    CertificateIssuer::open(dir)
 }
 
 /// Builds the invitee for a machine.
 ///
 /// Its id is that of the member with the machine's name, or else that of a pending invitation with that name, or else
 /// the requested id if it is free.
-fn invitee(node: &NewNode, issuer: &Issuer, status: Option<&StatusAnswer>) -> Invitee {
+fn invitee(node: &NewNode, issuer: &CertificateIssuer, status: Option<&StatusAnswer>) -> Invitee {
     let cluster = status.map(|it| &it.cluster);
     let mut members = cluster.into_iter().flat_map(|it| &it.nodes);
     let member = members.find(|it| it.name.as_ref() == Some(&node.name));

@@ -33,14 +33,14 @@ pub(super) struct Invitee {
 }
 
 #[derive(Debug)]
-pub(super) struct Issuer {
+pub(super) struct CertificateIssuer {
     pub dir: PathBuf,
     authority: Authority,
     /// The lock that serializes concurrent commands, so that each one sees the ids that the others have reserved.
     _lock: File,
 }
 
-impl Issuer {
+impl CertificateIssuer {
     /// Finds the certificate authority of a running cluster. Creates one if the cluster's nodes have no certificates.
     pub(super) fn of_cluster(dir: Option<&Path>, status: &StatusAnswer) -> Outcome<Self> {
         let default = dir.unwrap_or_else(|| Path::new(AUTHORITY_DIR));

@@ -21,7 +21,7 @@ use tokio::time::{sleep, timeout};
 use toml::Table;
 use user_input::invitation::{OWN_INVITATION, OWN_REFUSAL};
 
-use super::issuer::{Invitee, Issuer};
+use super::issuer::{CertificateIssuer, Invitee};
 use super::settings::has_host;
 
 const ACCEPT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -85,7 +85,7 @@ fn can_reopen(status: &StatusAnswer) -> bool {
 pub(super) async fn open(
     client: &Client,
     status: &StatusAnswer,
-    issuer: &Issuer,
+    issuer: &CertificateIssuer,
     invitee: &Invitee,
     advertise: Option<PeerAddress>,
 ) -> Outcome<StatusAnswer> {

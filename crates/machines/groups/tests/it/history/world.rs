@@ -4,8 +4,8 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use groups::{
-    CallId, Commit, CommitRequest, Coordinator, CoordinatorLoader, FetchCommits, GroupName, Input,
-    InstanceId, JoinRequest, LeaveRequest, LeavingMember, MemberFence, MemberId,
+    CallId, Commit, CommitRequest, Coordinator, CoordinatorLoader, FetchCommitsRequest, GroupName,
+    Input, InstanceId, JoinRequest, LeaveRequest, LeavingMember, MemberFence, MemberId,
     MemberSubscription, Options, Output, Request, StateRecord, SyncRequest, WriteId,
 };
 use model::{Instant, Offset, PartitionId, PartitionIndex, TopicId};
@@ -117,7 +117,7 @@ impl World {
             }
             Op::Fetch { group } => {
                 let group = group_name(group);
-                let request = FetchCommits {
+                let request = FetchCommitsRequest {
                     group: group.clone(),
                     partitions: None,
                 };

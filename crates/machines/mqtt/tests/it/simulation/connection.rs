@@ -7,7 +7,7 @@ use std::task::{Wake, Waker};
 use model::Instant;
 use mqtt::coordinator::{ConnectRequest, Disconnection, Reply, Request};
 use mqtt::fanout::SubscriberId;
-use mqtt::session::{Input, Output, Publication, Session, SessionHome};
+use mqtt::session::{Input, Output, Publication, Session, SessionLocation};
 use mqtt::{ClientId, ConnectionId, NodeRun, SharedMessage, StoredSession};
 use wire::Cursor;
 
@@ -198,7 +198,7 @@ impl World {
         let mut session = Session::new(
             now,
             stored,
-            SessionHome::Cluster,
+            SessionLocation::Cluster,
             self.clients[it.client].options,
         );
         it.online_since = session.cursor(&topic()).map(|_| Arc::new(self.log.end()));

@@ -23,8 +23,8 @@ fn node_address(n: u8) -> PeerAddress {
     address(&format!("n{n}:7946"))
 }
 
-fn entry(n: u8) -> SourceEntry {
-    SourceEntry {
+fn entry(n: u8) -> ResolvedSource {
+    ResolvedSource {
         written: node_address(n).to_string(),
         addresses: Ok(vec![node_address(n)]),
     }
@@ -321,7 +321,7 @@ fn a_busy_cluster_blocks_founding() {
 
 #[test]
 fn an_unresolved_name_blocks_founding() {
-    let unknown = SourceEntry {
+    let unknown = ResolvedSource {
         written: "nowhere:7946".to_owned(),
         addresses: Err("the name is not known".to_owned()),
     };

@@ -52,7 +52,7 @@ const SEGMENT_BYTES: usize = 32;
 const CHECKSUM_BYTES: usize = 4;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(in super::super) struct Table {
+pub(in super::super) struct CheckpointTable {
     pub(in super::super) generation: u64,
     pub(in super::super) journal: u64,
     pub(in super::super) next_sequence: u64,
@@ -80,7 +80,7 @@ pub(in super::super) struct SegmentRow {
     pub(in super::super) extent: Extent,
 }
 
-impl Table {
+impl CheckpointTable {
     pub(in super::super) const fn fresh(journal: u64) -> Self {
         Self {
             generation: 0,
@@ -164,7 +164,7 @@ impl Table {
     }
 }
 
-impl Table {
+impl CheckpointTable {
     /// Returns the oldest format version that can represent this checkpoint.
     fn version(&self) -> u16 {
         let segments = self.partitions.iter().flat_map(|row| &row.segments);
@@ -267,7 +267,7 @@ mod tests {
 
     use super::*;
 
-    fn table() -> Table {
+    fn table() -> CheckpointTable {
         let extent = Extent {
             bytes: 900,
             end: Offset::new(12).unwrap(),
@@ -283,7 +283,7 @@ mod tests {
             flushed: Offset::new(12).unwrap(),
             segments,
         };
-        Table {
+        CheckpointTable {
             generation: 7,
             journal: 99,
             next_sequence: 1000,
@@ -310,7 +310,7 @@ mod tests {
     #[test]
     fn a_checkpoint_round_trips() {
         let bytes = table().encode();
-        assert_eq!(Table::decode(&bytes, "c").unwrap(), table());
+        assert_eq!(CheckpointTable::decode(&bytes, "c").unwrap(), table());
     }
 
     const VERSION_2: &str = "\
@@ -327,7 +327,7 @@ mod tests {
         table.partitions[0].segments[0].generation = u16::MAX;
         let bytes = table.encode();
         assert_eq!(bytes[8..10], [0, 2]);
-        assert_eq!(Table::decode(&bytes, "c").unwrap(), table);
+        assert_eq!(CheckpointTable::decode(&bytes, "c").unwrap(), table);
         // The encoding must match that of the first release with compaction.
         let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(hex, VERSION_2);
@@ -339,8 +339,8 @@ mod tests {
         for at in 0..bytes.len() {
             let mut flipped = bytes.clone();
             flipped[at] ^= 0x10;
-            assert!(Table::decode(&flipped, "c").is_err(), "{at}");
-            assert!(Table::decode(&bytes[..at], "c").is_err(), "{at}");
+            assert!(CheckpointTable::decode(&flipped, "c").is_err(), "{at}");
+            assert!(CheckpointTable::decode(&bytes[..at], "c").is_err(), "{at}");
         }
     }
 
@@ -352,7 +352,7 @@ mod tests {
         let checksum = crc32c::crc32c(&bytes);
         bytes.put_u32(checksum);
         assert!(matches!(
-            Table::decode(&bytes, "c"),
+            CheckpointTable::decode(&bytes, "c"),
             Err(StoreError::Damaged(_))
         ));
     }

@@ -12,7 +12,7 @@ use sorted::SortedMap;
 use crate::AppendDone;
 
 use super::super::partition::Partition;
-use super::super::segment::Extension;
+use super::super::segment::PendingExtension;
 use super::super::stored::StoredBatch;
 use super::{Change, Item, Queue};
 
@@ -90,7 +90,11 @@ impl Queue {
     /// that calls their callbacks in order.
     ///
     /// If `extension` is `None`, the run was not written in place. It then stays queued, and goes through the journal.
-    pub(in super::super) fn finish_run(&mut self, run: LargeRun, extension: Option<Extension>) {
+    pub(in super::super) fn finish_run(
+        &mut self,
+        run: LargeRun,
+        extension: Option<PendingExtension>,
+    ) {
         let LargeRun { partition, batches } = run;
         let Some(extension) = extension else {
             return partition.queued.is_declined.store(true, SeqCst);

@@ -8,7 +8,7 @@ use model::{Offset, PartitionId};
 use crate::seal::Visit;
 use crate::{Disk, Frame, StoreError};
 
-use super::super::checkpoint::{SegmentRow, Table};
+use super::super::checkpoint::{CheckpointTable, SegmentRow};
 use super::super::files::SegmentFileCache;
 use super::super::group::EntryChange;
 use super::super::index::FIRST_BATCH;
@@ -22,7 +22,7 @@ use super::tail::JournalTail;
 /// visitor returns false. Corrupt batches are skipped.
 pub(super) fn show(
     disk: &Arc<dyn Disk>,
-    table: &Table,
+    table: &CheckpointTable,
     tail: &JournalTail,
     visit: Visit<'_>,
 ) -> Result<(), StoreError> {

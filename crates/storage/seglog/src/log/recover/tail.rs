@@ -12,13 +12,13 @@ use sorted::{SortedMap, SortedSet};
 
 use crate::{Disk, DiskFile, StoreError};
 
-use super::super::checkpoint::{SegmentRow, Table};
+use super::super::checkpoint::{CheckpointTable, SegmentRow};
 use super::super::group::{
     EntryChange, GROUP_ALIGN, GROUP_HEADER_BYTES, GroupEntry, GroupHead, JournalPosition,
 };
 use super::super::journal;
 use super::super::stored::check;
-use super::{Group, io_error, read_exact};
+use super::{RecoveredGroup, io_error, read_exact};
 
 /// The size of one read when searching for group headers.
 const SEARCH_BYTES: u64 = 1 << 20;
@@ -74,7 +74,7 @@ impl JournalTail {
     /// Scans the journal without modifying it.
     pub(super) fn find(
         disk: &dyn Disk,
-        table: &Table,
+        table: &CheckpointTable,
         numbers: &[u32],
     ) -> Result<Self, StoreError> {
         let search = GroupSearch::over(disk, table.journal, numbers).map_err(failed)?;
@@ -125,7 +125,7 @@ impl JournalTail {
     }
 
     /// Advances the segments' durable ends in `table` over the batches that were written in place after the checkpoint.
-    pub(super) fn apply_extents(&self, table: &mut Table) -> Result<(), StoreError> {
+    pub(super) fn apply_extents(&self, table: &mut CheckpointTable) -> Result<(), StoreError> {
         let rows = table.partitions.iter_mut();
         let mut rows: SortedMap<_, _> = rows.map(|row| (row.id, row)).collect();
         for (group, partition, segment) in &self.extents {
@@ -144,7 +144,11 @@ impl JournalTail {
         Ok(())
     }
 
-    pub(super) fn read(&self, disk: &dyn Disk, head: &GroupHead) -> Result<Group, StoreError> {
+    pub(super) fn read(
+        &self,
+        disk: &dyn Disk,
+        head: &GroupHead,
+    ) -> Result<RecoveredGroup, StoreError> {
         let place = head.place;
         let file = disk.open(&journal::path(place.file)).map_err(failed)?;
         let position = u64::from(place.position);
@@ -161,7 +165,7 @@ impl JournalTail {
         if head.table_end() + frames > u64::from(head.length) {
             return Err(damaged(place, "a table that does not fit its group"));
         }
-        Ok(Group {
+        Ok(RecoveredGroup {
             bytes: Bytes::from(bytes),
             entries,
         })
@@ -219,7 +223,7 @@ impl JournalTail {
     }
 }
 
-fn frames_are_valid(head: &GroupHead, group: &Group) -> bool {
+fn frames_are_valid(head: &GroupHead, group: &RecoveredGroup) -> bool {
     let mut at = usize::try_from(head.table_end()).unwrap_or(usize::MAX);
     group.entries.iter().all(|entry| {
         let EntryChange::Append(header) = entry.change else {

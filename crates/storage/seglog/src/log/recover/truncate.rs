@@ -6,13 +6,13 @@ use std::sync::Arc;
 use sorted::SortedMap;
 
 use super::super::Log;
-use super::super::checkpoint::{PartitionRow, SegmentRow, Table};
+use super::super::checkpoint::{CheckpointTable, PartitionRow, SegmentRow};
 use super::super::partition::{PARTITIONS_DIR, directory};
 use super::super::segment::{Segment, SegmentName};
 
 impl Log {
     /// Removes all segment data and partition directories that the checkpoint does not list.
-    pub(super) fn truncate_unsynced(&self, table: &Table) -> io::Result<()> {
+    pub(super) fn truncate_unsynced(&self, table: &CheckpointTable) -> io::Result<()> {
         let known: SortedMap<String, &PartitionRow> = table
             .partitions
             .iter()

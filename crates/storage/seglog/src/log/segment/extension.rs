@@ -13,7 +13,7 @@ use super::{Extent, Segment};
 /// Batches that are written directly to the end of a segment, but are not part of it yet. Until this value is dropped,
 /// retention and compaction do not touch the segment.
 #[derive(Debug)]
-pub(in super::super) struct Extension {
+pub(in super::super) struct PendingExtension {
     pub(in super::super) segment: Arc<Segment>,
     /// The extent that the segment will have once it includes the batches.
     pub(in super::super) extent: Extent,
@@ -22,7 +22,7 @@ pub(in super::super) struct Extension {
     segment_bytes: u64,
 }
 
-impl Extension {
+impl PendingExtension {
     /// Reserves the end of the segment for `batches`. Returns `None` unless they continue the segment and fit into
     /// `segment_bytes`, and the segment is neither rolled nor damaged.
     ///
@@ -81,7 +81,7 @@ impl Extension {
     }
 }
 
-impl Drop for Extension {
+impl Drop for PendingExtension {
     fn drop(&mut self) {
         self.segment.claimed.store(false, Ordering::Relaxed);
     }

@@ -71,7 +71,7 @@ fn a_full_disk_refuses_appends_but_allows_dropping_partitions() {
                 "{room}: still full after dropping a topic"
             );
             rig.append(end..end + 1, 700);
-            let rig = rig.crash(Crash::LoseAll);
+            let rig = rig.crash(CrashMode::LoseAll);
             assert_eq!(rig.log.partitions(), [partition(0)]);
             rig.check_records(0..end + 1, 700);
         }
@@ -80,7 +80,10 @@ fn a_full_disk_refuses_appends_but_allows_dropping_partitions() {
 
 #[test]
 fn rejected_batches_never_reappear_after_a_crash() {
-    for (room, how) in (0..40_000).step_by(500).zip(Crash::ALL.into_iter().cycle()) {
+    for (room, how) in (0..40_000)
+        .step_by(500)
+        .zip(CrashMode::ALL.into_iter().cycle())
+    {
         let rig = nearly_full(EVERY_BLOCK, room);
         fill(&rig);
         let end = rig.end();
@@ -104,6 +107,6 @@ fn recovery_does_not_mistake_a_rejected_group_for_its_successor() {
     assert_eq!(rig.acked(), [Err(AppendError::Full)]);
     rig.make_room();
     rig.append(5..8, 9000);
-    let rig = rig.crash(Crash::KeepAll);
+    let rig = rig.crash(CrashMode::KeepAll);
     assert_eq!(rig.end(), 8);
 }

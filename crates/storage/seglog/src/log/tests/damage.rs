@@ -32,7 +32,7 @@ fn a_missing_segment_is_reported_as_damage_up_to_the_next_segment() {
     let path = rig.file("0000.segment");
     rig.disk.remove(&path).unwrap();
     rig.disk.sync_dir(path.rsplit_once('/').unwrap().0).unwrap();
-    let rig = rig.crash(Crash::LoseAll);
+    let rig = rig.crash(CrashMode::LoseAll);
     let Err(ReadError::Damaged { resume_at, .. }) = rig.log.read(partition(0), offset(1), 100)
     else {
         panic!("served what is gone");
@@ -62,7 +62,7 @@ fn missing_damaged_or_stale_indexes_are_rebuilt() {
         let indexes = rig.files(".index");
         assert_eq!(indexes.len(), rig.files(".segment").len());
         indexes.iter().for_each(|path| spoil(&rig.disk, path));
-        let rig = rig.crash(Crash::KeepAll);
+        let rig = rig.crash(CrashMode::KeepAll);
         rig.check_records(0..30, 500);
         assert_eq!(
             rig.log.find_time(partition(0), time(1017)),
@@ -81,7 +81,7 @@ fn a_lost_newest_segment_costs_its_own_records_only() {
         if clean {
             rig.log.close();
         }
-        let disk = rig.disk.crash(Crash::LoseAll, 1);
+        let disk = rig.disk.crash(CrashMode::LoseAll, 1);
         let mut files = disk.files().into_iter().map(|(path, _)| path);
         let newest = files.rfind(|path| path.ends_with(".segment"));
         disk.remove(&newest.unwrap()).unwrap();
@@ -89,7 +89,7 @@ fn a_lost_newest_segment_costs_its_own_records_only() {
         rig.append(9..14, 500);
         rig.flush_and_save();
         assert_eq!(rig.log.health(), Health::Ok);
-        let rig = rig.crash(Crash::LoseAll);
+        let rig = rig.crash(CrashMode::LoseAll);
         let expected = damaged(8, 9);
         assert_eq!(rig.log.read(partition(0), offset(8), 100), Err(expected));
         rig.check_records(9..14, 500);
@@ -122,7 +122,7 @@ fn corrupt_missing_and_truncated_segments_are_restored() {
     rig.disk.remove(first).unwrap();
     let file = rig.disk.open(second).unwrap();
     file.set_len(64 + 4 * stored).unwrap();
-    let rig = rig.crash(Crash::KeepAll);
+    let rig = rig.crash(CrashMode::KeepAll);
     for at in [5, 11] {
         let read = rig.log.read(partition(0), offset(at), 100);
         assert!(matches!(read, Err(ReadError::Damaged { .. })), "{read:?}");
@@ -132,7 +132,7 @@ fn corrupt_missing_and_truncated_segments_are_restored() {
     restore(&rig, 3..6);
     restore(&rig, 10..12);
     rig.check_records(0..20, 500);
-    let rig = rig.crash(Crash::LoseAll);
+    let rig = rig.crash(CrashMode::LoseAll);
     rig.check_records(0..20, 500);
     let after = [first, second].map(|path| rig.disk.contents(path).unwrap());
     assert!(whole == after, "the files are what they were");
@@ -158,7 +158,7 @@ fn without_key_check_encryption_is_detected_from_the_journal() {
         .unwrap();
     assert_eq!(log.commit_step(), StepOutcome::Worked);
     drop(log);
-    let disk = disk.crash(Crash::LoseAll, 1);
+    let disk = disk.crash(CrashMode::LoseAll, 1);
     disk.remove(crate::seal::KEY_CHECK_FILE).unwrap();
     let open = |sealer| Log::open(Arc::new(disk.another_process()), options(), sealer);
     let refused = open(None).unwrap_err().to_string();

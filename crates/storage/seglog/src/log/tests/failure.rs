@@ -32,7 +32,7 @@ fn a_full_disk_refuses_all_that_is_queued_and_recovers() {
     assert_eq!(rig.acked(), []);
     // The caller resumes from the durable end offset.
     rig.append(end..end + 3, 3000);
-    let rig = rig.crash(Crash::LoseAll);
+    let rig = rig.crash(CrashMode::LoseAll);
     rig.check_sizes(0..end + 3);
 }
 
@@ -40,7 +40,7 @@ fn a_full_disk_refuses_all_that_is_queued_and_recovers() {
 fn startup_on_a_full_disk_serves_existing_records() {
     let rig = Rig::new();
     rig.append(0..9, 2000);
-    let disk = rig.disk.crash(Crash::LoseAll, 1);
+    let disk = rig.disk.crash(CrashMode::LoseAll, 1);
     disk.set_capacity(Some(disk.used()));
     let rig = Rig::on(disk);
     assert_eq!(rig.log.health(), Health::Full);
@@ -48,11 +48,11 @@ fn startup_on_a_full_disk_serves_existing_records() {
     // Create and drop partitions before any checkpoint covers the recovered groups.
     rig.create(&[partition(1), partition(2)], settings(4096));
     rig.log.drop_partitions(&[partition(2)]).unwrap();
-    let rig = rig.crash(Crash::LoseAll);
+    let rig = rig.crash(CrashMode::LoseAll);
     assert_eq!(rig.log.partitions(), [partition(0), partition(1)]);
     rig.make_room();
     rig.append(9..12, 2000);
-    rig.crash(Crash::LoseAll).check_records(0..12, 2000);
+    rig.crash(CrashMode::LoseAll).check_records(0..12, 2000);
 }
 
 #[test]
@@ -81,7 +81,7 @@ fn a_failed_sync_stops_the_log_and_is_never_retried() {
     let ops = rig.disk.ops_since(before);
     assert!(!ops.iter().any(|op| op.kind.changes()), "{ops:?}");
     rig.check_records(0..2, 100);
-    let rig = rig.crash(Crash::LoseAll);
+    let rig = rig.crash(CrashMode::LoseAll);
     rig.check_records(0..2, 100);
 }
 
@@ -93,7 +93,7 @@ fn a_failed_segment_sync_stops_the_log() {
     rig.disk.fail(OpKind::Sync, "segment", 0);
     rig.log.checkpoint_step();
     assert!(matches!(rig.log.health(), Health::Failed(_)));
-    rig.crash(Crash::LoseAll).check_records(0..2, 100);
+    rig.crash(CrashMode::LoseAll).check_records(0..2, 100);
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn a_full_disk_allows_changes_that_free_space() {
     );
     let end = rig.end();
     rig.append(end..end + 1, 3000);
-    let rig = rig.crash(Crash::LoseAll);
+    let rig = rig.crash(CrashMode::LoseAll);
     assert_eq!(rig.log.partitions(), [partition(0)]);
     rig.check_records(0..end + 1, 3000);
 }
@@ -325,7 +325,7 @@ fn compaction_makes_room_on_a_full_disk() {
     rig.settle();
     assert_eq!(rig.log.health(), Health::Ok);
     rig.append(end..end + 1, 500);
-    let rig = rig.crash(Crash::LoseAll);
+    let rig = rig.crash(CrashMode::LoseAll);
     for part in &parts {
         let read = rig.log.read(partition(0), part.offsets.start, 10).unwrap();
         assert_eq!(read, [batch(part.offsets.start.get(), 500)]);
@@ -386,7 +386,7 @@ fn the_journal_shrinks_on_a_small_disk() {
         rig.leave_room(16 * 1024);
     }
     let end = rig.end();
-    let rig = rig.crash(Crash::Reordered);
+    let rig = rig.crash(CrashMode::Reordered);
     assert_eq!(rig.end(), end);
     // The ring reuses a single file while the disk is small, and grows again when it is large.
     let room = 5 * 32 * 1024;

@@ -48,9 +48,9 @@ fn a_large_append_is_written_once_and_survives_a_power_failure() {
     let journaled = [0, 1, 2, 3].map(|base| is_journaled(&rig, base));
     assert_eq!(journaled, [true, false, false, false]);
     rig.check_records(0..4, LARGE);
-    let rig = rig.crash(Crash::LoseAll);
+    let rig = rig.crash(CrashMode::LoseAll);
     rig.append(4..5, LARGE);
-    rig.crash(Crash::LoseAll).check_records(0..5, LARGE);
+    rig.crash(CrashMode::LoseAll).check_records(0..5, LARGE);
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn small_and_large_appends_keep_their_order() {
         rig.append(base..base + 1, bytes);
     }
     assert!(!is_journaled(&rig, 2) && !is_journaled(&rig, 4));
-    let rig = rig.crash(Crash::LoseAll);
+    let rig = rig.crash(CrashMode::LoseAll);
     let found = rig.log.read(partition(0), offset(1), 1 << 20).unwrap();
     assert_eq!(found, sizes.map(|(base, bytes)| batch(base, bytes)));
 }
@@ -70,7 +70,7 @@ fn small_and_large_appends_keep_their_order() {
 fn segments_still_roll_at_their_size() {
     let rig = rig();
     rig.append(1..50, LARGE);
-    let rig = rig.crash(Crash::LoseAll);
+    let rig = rig.crash(CrashMode::LoseAll);
     rig.check_records(0..50, LARGE);
     assert_eq!(rig.log.stats().segments, 3);
 }
@@ -81,7 +81,7 @@ fn a_truncated_run_does_not_return_after_a_crash() {
     rig.append(1..5, LARGE);
     rig.log.set_end(partition(0), offset(2)).unwrap();
     rig.append(2..3, LARGE);
-    rig.crash(Crash::KeepAll).check_records(0..3, LARGE);
+    rig.crash(CrashMode::KeepAll).check_records(0..3, LARGE);
 }
 
 #[test]
@@ -110,7 +110,7 @@ fn a_large_append_raises_the_format_version_until_a_clean_shutdown() {
     let rig = rig();
     assert_eq!(checkpoint_version(&rig), 3);
     rig.append(1..2, LARGE);
-    let rig = rig.crash(Crash::LoseAll);
+    let rig = rig.crash(CrashMode::LoseAll);
     rig.log.close();
     assert_eq!(checkpoint_version(&rig), 1);
 }
@@ -125,7 +125,7 @@ fn the_bytes_of_version_3_do_not_change() {
         [hex(&contents(&rig, "checkpoint")), hex(group)],
         [CHECKPOINT, GROUP]
     );
-    rig.crash(Crash::LoseAll).check_records(0..2, LARGE);
+    rig.crash(CrashMode::LoseAll).check_records(0..2, LARGE);
 }
 
 const CHECKPOINT: &str = "\
@@ -159,7 +159,7 @@ fn concurrent_steps_lose_and_reorder_nothing() {
             });
         }
     });
-    let rig = Rig::on(disk.crash(Crash::LoseAll, 0));
+    let rig = Rig::on(disk.crash(CrashMode::LoseAll, 0));
     for id in ids {
         for base in 0..300 {
             assert_eq!(rig.log.read(id, offset(base), 1).unwrap(), [nth(base)]);

@@ -69,7 +69,7 @@ fn a_dropped_partition_is_gone_and_can_be_made_again() {
         .unwrap();
     assert_eq!(rig.log.bounds(partition(0)), Err(ReadError::NoPartition));
     assert_eq!(rig.queue(0, 12, 1), Err(AppendError::NoPartition));
-    let rig = rig.crash(Crash::LoseAll);
+    let rig = rig.crash(CrashMode::LoseAll);
     assert_eq!(rig.log.partitions(), []);
     rig.create(&[partition(0)], settings(4096));
     rig.append(0..3, 50);
@@ -77,7 +77,7 @@ fn a_dropped_partition_is_gone_and_can_be_made_again() {
     rig.create(&[partition(0)], settings(4096));
     rig.append(0..2, 70);
     rig.check_records(0..2, 70);
-    let rig = rig.crash(Crash::Reordered);
+    let rig = rig.crash(CrashMode::Reordered);
     rig.check_records(0..2, 70);
 }
 
@@ -91,7 +91,7 @@ fn deleting_records_moves_the_start_and_removes_whole_segments() {
     assert_eq!((bounds.start, bounds.end), (offset(15), offset(30)));
     assert!(rig.log.size(partition(0)).unwrap() < size);
     assert!(rig.log.delete_before(partition(0), offset(31)).is_err());
-    let rig = rig.crash(Crash::LoseAll);
+    let rig = rig.crash(CrashMode::LoseAll);
     let wanted = ReadError::OutOfRange {
         wanted: offset(14),
         bounds,
@@ -116,7 +116,7 @@ fn retention_removes_the_active_segment_once_all_records_have_expired() {
     rig.log.retain(&aged(30));
     rig.flush_and_save();
     assert_eq!(rig.files(".segment"), [""; 0]);
-    let rig = rig.crash(Crash::LoseAll);
+    let rig = rig.crash(CrashMode::LoseAll);
     let bounds = rig.log.bounds(partition(0)).unwrap();
     assert_eq!((bounds.start, bounds.end), (offset(30), offset(30)));
     rig.append(30..33, 500);
@@ -136,7 +136,7 @@ fn no_change_is_queued_after_a_drop() {
     assert_eq!(rig.queue(0, 3, 1), Err(AppendError::NoPartition));
     rig.log.commit_step();
     assert!(matches!(dropped.result(), Some(Ok(()))));
-    assert_eq!(rig.crash(Crash::LoseAll).log.partitions(), []);
+    assert_eq!(rig.crash(CrashMode::LoseAll).log.partitions(), []);
 }
 
 #[test]
@@ -199,7 +199,7 @@ fn trickle(mut rig: Rig, reopen_every: u64) -> (Rig, usize) {
     let mut segments = 0;
     for base in 0..400 {
         if base % reopen_every == reopen_every - 1 {
-            rig = rig.crash(Crash::LoseAll);
+            rig = rig.crash(CrashMode::LoseAll);
         }
         rig.append(base..base + 1, 100);
         rig.flush_and_save();
@@ -275,7 +275,7 @@ fn new_appends_do_not_starve_a_flush_at_the_open_file_limit() {
     for partition in rig.log.all_partitions() {
         assert_eq!(partition.state.lock().flushed, offset(1));
     }
-    let rig = rig.crash(Crash::LoseAll);
+    let rig = rig.crash(CrashMode::LoseAll);
     for id in ids {
         let read = rig.log.read(id, offset(0), 10_000).unwrap();
         assert_eq!(read, [batch(0, 10), batch(1, 10), batch(2, 10)]);
@@ -326,6 +326,6 @@ fn only_a_journal_file_that_is_prepared_in_time_is_filled_with_zeros() {
         assert_eq!(written.sum::<u64>(), zeros);
         rig.acked();
         rig.append(groups..10, 10);
-        rig.crash(Crash::LoseAll).check_records(0..10, 10);
+        rig.crash(CrashMode::LoseAll).check_records(0..10, 10);
     }
 }

@@ -4,7 +4,7 @@ use super::*;
 
 #[test]
 fn acked_records_survive_every_crash_at_every_stage() {
-    for how in Crash::ALL {
+    for how in CrashMode::ALL {
         for stage in 0..3 {
             let rig = Rig::new();
             rig.append(0..20, 300);
@@ -31,7 +31,7 @@ fn journal_files_are_reused() {
     rig.append(0..200, 3000);
     assert!(rig.log.stats().journal_files <= 3);
     rig.check_records(0..200, 3000);
-    let rig = rig.crash(Crash::LoseAll);
+    let rig = rig.crash(CrashMode::LoseAll);
     rig.check_records(0..200, 3000);
 }
 
@@ -44,7 +44,7 @@ fn a_clean_shutdown_completes_queued_appends_and_loses_nothing() {
     assert_eq!(rig.acked(), [Ok(())]);
     assert!(matches!(rig.queue(0, 31, 1), Err(AppendError::Stopped(_))));
     rig.check_records(0..31, 500);
-    let rig = rig.crash(Crash::LoseAll);
+    let rig = rig.crash(CrashMode::LoseAll);
     rig.check_records(0..31, 500);
     rig.append(31..33, 500);
     rig.check_records(0..33, 500);
@@ -68,11 +68,11 @@ fn a_bad_last_group_without_a_mark_is_a_torn_tail() {
     for byte in [10, 70, 2000] {
         let (rig, path, second) = two_groups(false);
         rig.flip(&path, second + byte);
-        let rig = rig.crash(Crash::KeepAll);
+        let rig = rig.crash(CrashMode::KeepAll);
         assert_eq!(rig.end(), 1, "byte {byte}");
         rig.check_records(0..1, 3000);
         rig.append(1..4, 3000);
-        let rig = rig.crash(Crash::KeepAll);
+        let rig = rig.crash(CrashMode::KeepAll);
         rig.check_records(0..4, 3000);
     }
 }
@@ -82,7 +82,7 @@ fn a_bad_table_below_the_durable_end_refuses_the_start_and_changes_nothing() {
     for (group, byte) in [(4096, 10), (4096, 70), (2 * 4096, 10), (2 * 4096, 100)] {
         let (rig, path, _) = two_groups(true);
         rig.flip(&path, group + byte);
-        let disk = rig.disk.crash(Crash::KeepAll, 1);
+        let disk = rig.disk.crash(CrashMode::KeepAll, 1);
         let contents = || -> Vec<_> {
             let files = disk.files();
             files.iter().map(|(path, _)| disk.contents(path)).collect()
@@ -103,7 +103,7 @@ fn a_bad_table_below_the_durable_end_refuses_the_start_and_changes_nothing() {
 fn a_corrupt_durable_frame_fails_reads_but_not_startup() {
     let (rig, path, second) = two_groups(true);
     rig.flip(&path, second - 4096 + 2000);
-    let rig = rig.crash(Crash::KeepAll);
+    let rig = rig.crash(CrashMode::KeepAll);
     assert_eq!(rig.end(), 2);
     let expected = damaged(0, 1);
     assert_eq!(rig.log.read(partition(0), offset(0), 100), Err(expected));
@@ -122,12 +122,12 @@ fn startup_needs_one_intact_copy_of_the_checkpoint() {
     for damaged in ["checkpoint", "checkpoint.copy"] {
         let rig = flushed();
         rig.flip(damaged, 70);
-        rig.crash(Crash::LoseAll).check_records(0..10, 300);
+        rig.crash(CrashMode::LoseAll).check_records(0..10, 300);
     }
     let rig = flushed();
     rig.flip("checkpoint", 70);
     rig.flip("checkpoint.copy", 70);
-    let disk = rig.disk.crash(Crash::KeepAll, 1);
+    let disk = rig.disk.crash(CrashMode::KeepAll, 1);
     assert!(matches!(Rig::try_on(disk), Err(StoreError::Damaged(_))));
 }
 
@@ -138,7 +138,7 @@ fn a_journal_without_a_checkpoint_refuses_the_start() {
     for name in ["checkpoint", "checkpoint.copy"] {
         rig.disk.remove(name).unwrap();
     }
-    let disk = rig.disk.crash(Crash::KeepAll, 1);
+    let disk = rig.disk.crash(CrashMode::KeepAll, 1);
     assert!(matches!(Rig::try_on(disk), Err(StoreError::Damaged(_))));
 }
 
@@ -146,7 +146,7 @@ fn a_journal_without_a_checkpoint_refuses_the_start() {
 fn a_journal_of_another_file_size_is_replayed_and_replaced() {
     let rig = Rig::new();
     rig.append(0..9, 2000);
-    let disk = rig.disk.crash(Crash::LoseAll, 1);
+    let disk = rig.disk.crash(CrashMode::LoseAll, 1);
     let larger = LogOptions {
         journal_file_bytes: 64 * 1024,
         ..options()
@@ -188,7 +188,7 @@ fn shutdown_is_clean_with_a_low_open_file_limit() {
     rig.log.close();
     let checkpoint = rig.disk.contents("checkpoint").unwrap();
     assert_eq!(checkpoint[11], 1, "the checkpoint is not marked as clean");
-    let rig = rig.crash(Crash::LoseAll);
+    let rig = rig.crash(CrashMode::LoseAll);
     for index in 0..5 {
         let end = rig.log.bounds(partition(index)).unwrap().end;
         assert_eq!(end, offset(3), "{index}");

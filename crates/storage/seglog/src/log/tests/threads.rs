@@ -86,7 +86,7 @@ fn check_records(read: impl Fn(Offset) -> Result<Vec<Batch>, ReadError>, index: 
 }
 
 /// Simulates a power cut, and checks that all acknowledged records survive.
-fn cut(disk: &SimDisk, known: &AckedPartitions, how: Crash, seed: u64) {
+fn cut(disk: &SimDisk, known: &AckedPartitions, how: CrashMode, seed: u64) {
     let before = known.lock().clone();
     let found = disk.crash(how, seed);
     let after = known.lock().clone();
@@ -123,7 +123,7 @@ fn acked_records_survive_power_cuts_while_threads_run() {
         });
         while !writers.iter().all(thread::ScopedJoinHandle::is_finished) {
             let number = cuts.load(Ordering::Relaxed);
-            let how = Crash::ALL[number % Crash::ALL.len()];
+            let how = CrashMode::ALL[number % CrashMode::ALL.len()];
             cut(&disk, &known, how, number as u64);
             cuts.store(number + 1, Ordering::Relaxed);
         }

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use model::{LeaderEpoch, Offset};
-use seglog::{FinishedPart, ReadError, StoreError};
+use seglog::{CompactionUnit, ReadError, StoreError};
 use test_support::eventually;
 use wire::{Batch, CompactedRange};
 
@@ -13,7 +13,7 @@ use crate::fixture::{TIMEOUT, TestStore, offset, partition, values};
 /// Large enough that a few values fill a part.
 const VALUE_BYTES: usize = 20_000;
 
-fn filled(engine: Engine) -> (TestStore, Vec<Batch>, Vec<FinishedPart>) {
+fn filled(engine: Engine) -> (TestStore, Vec<Batch>, Vec<CompactionUnit>) {
     let bench = TestStore::with_partition(engine);
     let all = (0..40).map(|n| {
         let word = format!("{n}.");

@@ -6,12 +6,15 @@ use catalog::{Command, Node};
 use model::BootId;
 
 use super::super::check::{M3, M9};
-use super::{Ledger, Step};
+use super::{CatalogTransition, Ledger};
 use crate::Violation;
 use crate::check::ensure;
 
 impl Ledger {
-    pub(super) fn m3_boot_history_is_linear(&mut self, step: &Step<'_>) -> Result<(), Violation> {
+    pub(super) fn m3_boot_history_is_linear(
+        &mut self,
+        step: &CatalogTransition<'_>,
+    ) -> Result<(), Violation> {
         for node in step.after.nodes() {
             let before = step.before.node(node.id);
             if before == Some(node) {
@@ -80,7 +83,7 @@ impl Ledger {
         ancestors.is_none_or(|boots| boots.contains(&from))
     }
 
-    fn note_losses(&mut self, step: &Step<'_>) {
+    fn note_losses(&mut self, step: &CatalogTransition<'_>) {
         for node in step.before.nodes() {
             match step.after.node(node.id) {
                 None => {
@@ -96,7 +99,7 @@ impl Ledger {
 }
 
 /// Checks M9: a `Fence` command for an earlier incarnation has no effect.
-pub(super) fn m9_fences_match_incarnation(step: &Step<'_>) -> Result<(), Violation> {
+pub(super) fn m9_fences_match_incarnation(step: &CatalogTransition<'_>) -> Result<(), Violation> {
     let Command::Fence {
         id, incarnation, ..
     } = step.command

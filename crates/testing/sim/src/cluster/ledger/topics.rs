@@ -5,12 +5,15 @@ use model::{NodeId, PartitionId};
 use sorted::SortedMap;
 
 use super::super::check::{M2, M8, M9};
-use super::{Ledger, Step};
+use super::{CatalogTransition, Ledger};
 use crate::Violation;
 use crate::check::ensure;
 
 impl Ledger {
-    pub(super) fn m2_topics_are_used_once(&mut self, step: &Step<'_>) -> Result<(), Violation> {
+    pub(super) fn m2_topics_are_used_once(
+        &mut self,
+        step: &CatalogTransition<'_>,
+    ) -> Result<(), Violation> {
         for topic in step.after.topics() {
             let is_new = step.before.topic_by_id(topic.id).is_none();
             ensure(!is_new || !self.topics.contains_key(&topic.id), M2, || {
@@ -40,7 +43,7 @@ impl Ledger {
 }
 
 /// Checks M8: new replicas go only to eligible nodes and are spread evenly.
-pub(super) fn m8_placement_is_valid(step: &Step<'_>) -> Result<(), Violation> {
+pub(super) fn m8_placement_is_valid(step: &CatalogTransition<'_>) -> Result<(), Violation> {
     let is_explicit = matches!(
         step.command,
         Command::CreateTopic {
@@ -82,7 +85,9 @@ fn fit_for_partitions(catalog: &Catalog) -> Vec<NodeId> {
 }
 
 /// Checks that a partition changes only if the command expects its current epoch (M9), and that epochs increase.
-pub(super) fn m9_changes_match_expected_epoch(step: &Step<'_>) -> Result<(), Violation> {
+pub(super) fn m9_changes_match_expected_epoch(
+    step: &CatalogTransition<'_>,
+) -> Result<(), Violation> {
     for (topic, index, after) in step.after.partitions() {
         let id = PartitionId {
             topic: topic.id,

@@ -4,7 +4,7 @@ use catalog::{Addresses, Command, CommandOutcome, RaftId, Refusal, Registration}
 use model::{Site, Timestamp};
 use peer::membership::{Liveness, MemberId};
 
-use super::super::clocks::Clocks;
+use super::super::clocks::ClockErrors;
 use super::super::membership::{Process, address_of};
 use super::world::World;
 use crate::Violation;
@@ -95,7 +95,8 @@ impl World {
             renewals: 0,
             address: address_of(on),
         };
-        self.gossips.start(self.now, id, on, Clocks::default(), me);
+        self.gossips
+            .start(self.now, id, on, ClockErrors::default(), me);
         self.update_members(id);
         self.note(format_args!(
             "process {id} serves node {node} as {incarnation}"

@@ -10,7 +10,7 @@ use sorted::SortedMap;
 use wire::Batch;
 
 use super::check::{L3, L4};
-use super::origins::Origins;
+use super::origins::OriginLogModel;
 use crate::batch::MARK;
 use crate::check::{Violation, ensure};
 
@@ -39,7 +39,7 @@ pub(super) struct ReplicaContents {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Contents {
+pub(super) struct DiskContents {
     /// Incremented each time the disk is opened or replaced.
     pub(super) number: u64,
     pub(super) replicas: SortedMap<PartitionId, ReplicaContents>,
@@ -50,13 +50,13 @@ pub(super) struct Contents {
 #[derive(Debug, Clone, Default)]
 pub(super) struct BatchChecker {
     machine: Machine,
-    epochs: Epochs,
-    pub(super) origins: Origins,
+    epochs: BatchesByEpoch,
+    pub(super) origins: OriginLogModel,
 }
 
 /// The batch written at each partition, leader epoch and offset, on any disk. Clones share state.
 #[derive(Debug, Clone, Default)]
-struct Epochs(Arc<Mutex<SortedMap<BatchKey, BatchNumber>>>);
+struct BatchesByEpoch(Arc<Mutex<SortedMap<BatchKey, BatchNumber>>>);
 
 type BatchKey = (PartitionId, LeaderEpoch, Offset);
 
@@ -81,7 +81,7 @@ pub(super) fn number_in(bytes: &[u8]) -> Option<BatchNumber> {
     Some(BatchNumber::from_be_bytes(*number))
 }
 
-impl Contents {
+impl DiskContents {
     /// Records and checks a batch that became durable.
     pub(super) fn add(
         &mut self,
@@ -160,7 +160,7 @@ impl BatchChecker {
     }
 }
 
-impl Epochs {
+impl BatchesByEpoch {
     fn note(&self, partition: PartitionId, batch: StoredBatch) -> Result<(), Violation> {
         let mut written = self.0.lock();
         let key = (partition, batch.epoch, batch.base);

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use simcluster::{Machine, node_id};
 use simdisk::SimDisk;
 
-use super::contents::Contents;
+use super::contents::DiskContents;
 use super::store::SimStore;
 
 /// A machine: the state that survives a restart, plus the store of the current process.
@@ -31,7 +31,7 @@ pub(super) struct SimMachine {
     pub(super) incarnation: Incarnation,
     /// The previous process's last catalog.
     pub(super) known: Arc<Catalog>,
-    pub(super) contents: Arc<Mutex<Contents>>,
+    pub(super) contents: Arc<Mutex<DiskContents>>,
     pub(super) store: Option<Arc<SimStore>>,
     pub(super) is_removed: bool,
     pub(super) sync_us: u64,
@@ -74,9 +74,9 @@ impl SimMachine {
         self.known = Arc::default();
 
         let mut contents = self.contents.lock();
-        *contents = Contents {
+        *contents = DiskContents {
             number: contents.number + 1,
-            ..Contents::default()
+            ..DiskContents::default()
         };
     }
 

@@ -14,7 +14,7 @@ use crate::check::{Violation, ensure};
 
 /// Every batch of the topic that ever reached a disk. Clones share state.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Origins(Arc<Mutex<OriginLogs>>);
+pub(super) struct OriginLogModel(Arc<Mutex<OriginLogs>>);
 
 #[derive(Debug, Default)]
 struct OriginLogs {
@@ -31,7 +31,7 @@ struct OriginLogs {
     unchecked: Vec<(PartitionId, Machine)>,
 }
 
-impl Origins {
+impl OriginLogModel {
     pub(super) fn watch(&self, topic: TopicId) {
         self.0.lock().topic = Some(topic);
     }

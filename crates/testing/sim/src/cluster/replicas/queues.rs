@@ -32,7 +32,7 @@ const UNLIMITED_ATTEMPTS: u32 = 1_000;
 
 /// The features that a seed enables.
 #[derive(Debug, Clone, Copy)]
-struct Plan {
+struct QueueFeatures {
     mode: Mode,
     keys: u64,
     max_attempts: u32,
@@ -45,7 +45,7 @@ struct Plan {
 #[derive(Debug, Clone)]
 struct Workload {
     world: World,
-    plan: Plan,
+    plan: QueueFeatures,
     topic: TopicName,
     ledger: Arc<Mutex<Ledger>>,
 }
@@ -67,7 +67,7 @@ pub(super) async fn live(world: &World) -> Result<(), Violation> {
     Ok(())
 }
 
-impl Plan {
+impl QueueFeatures {
     fn draw(mode: Mode, rng: &mut Rng) -> Self {
         Self {
             mode,
@@ -83,7 +83,7 @@ impl Plan {
 impl Workload {
     async fn create(world: &World) -> Result<Self, Violation> {
         let mode = world.lock().mode;
-        let plan = Plan::draw(mode, &mut world.lock().rng);
+        let plan = QueueFeatures::draw(mode, &mut world.lock().rng);
         world.note(format_args!("{plan:?}"));
         let topic = world.create_topic(world.new_topic("jobs", 4)).await?.name;
         let failed_topic = if plan.has_failed_topic {

@@ -11,7 +11,7 @@ use model::{Instant, Mode, Rng, Site, Timestamp};
 use parking_lot::Mutex;
 use seglog::StepOutcome;
 use simcluster::{Machine, Process, node_id};
-use simdisk::Crash;
+use simdisk::CrashMode;
 use tokio::time::{sleep, timeout};
 
 use super::Scenario;
@@ -243,7 +243,7 @@ impl World {
 
 impl State {
     /// Kills a machine's process. With `crash`, also cuts the power, which may lose unsynced writes.
-    pub(super) fn kill(&mut self, machine: Machine, crash: Option<Crash>) {
+    pub(super) fn kill(&mut self, machine: Machine, crash: Option<CrashMode>) {
         let seed = self.rng.next();
         let place = &mut self.machines[machine];
         let Some((process, store)) = self.cluster.kill(machine).zip(place.store.take()) else {

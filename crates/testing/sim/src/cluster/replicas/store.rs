@@ -8,20 +8,20 @@ use model::{Offset, PartitionId, Timestamp};
 use parking_lot::Mutex;
 use seglog::log::{Log, LogOptions};
 use seglog::{
-    AppendDone, AppendError, Appender, Bounds, FinishedPart, Health, PartitionSettings, ReadError,
-    Reader, RetentionCutoff, StepOutcome, Store, StoreError,
+    AppendDone, AppendError, Appender, Bounds, CompactionUnit, Health, PartitionSettings,
+    ReadError, Reader, RetentionCutoff, StepOutcome, Store, StoreError,
 };
 use simdisk::SimDisk;
 use sorted::SortedMap;
 use tokio::sync::Notify;
 use wire::Batch;
 
-use super::contents::{BatchChecker, Contents, StoredBatch};
+use super::contents::{BatchChecker, DiskContents, StoredBatch};
 
 /// One process's store. It stops when the process is killed, even if a task still holds a reference.
 pub(super) struct SimStore {
     log: Mutex<Option<Arc<Log>>>,
-    contents: Arc<Mutex<Contents>>,
+    contents: Arc<Mutex<DiskContents>>,
     witness: BatchChecker,
     /// Notified when an append is queued.
     pub(super) work: Notify,
@@ -43,7 +43,7 @@ fn options() -> LogOptions {
 impl SimStore {
     pub(super) fn open(
         disk: &SimDisk,
-        contents: Arc<Mutex<Contents>>,
+        contents: Arc<Mutex<DiskContents>>,
         witness: BatchChecker,
     ) -> Result<Self, StoreError> {
         let log = Log::open(Arc::new(disk.another_process()), options(), None)?;
@@ -58,13 +58,13 @@ impl SimStore {
             .map_err(|error| StoreError::Damaged(error.to_string()))?;
         let mut contents = store.contents.lock();
         let number = contents.number + 1;
-        *contents = Contents { number, ..found };
+        *contents = DiskContents { number, ..found };
         drop(contents);
         Ok(store)
     }
 
-    fn found(&self) -> Result<Contents, ReadError> {
-        let mut contents = Contents::default();
+    fn found(&self) -> Result<DiskContents, ReadError> {
+        let mut contents = DiskContents::default();
         for partition in self.partitions() {
             let bounds = self.bounds(partition)?;
             let mut from = bounds.start;
@@ -226,7 +226,7 @@ impl Store for SimStore {
         self.changing(|log| log.restore(partition, batches))
     }
 
-    fn finished(&self, partition: PartitionId) -> Result<Vec<FinishedPart>, ReadError> {
+    fn finished(&self, partition: PartitionId) -> Result<Vec<CompactionUnit>, ReadError> {
         self.reading(|log| log.finished(partition))
     }
 

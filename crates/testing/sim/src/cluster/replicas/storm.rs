@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use model::{Instant, Mode, Rng};
 use simcluster::Machine;
-use simdisk::Crash;
+use simdisk::CrashMode;
 
 use super::super::timer::RandomTimer;
 use super::Scenario;
@@ -179,6 +179,6 @@ impl World {
     }
 }
 
-fn draw_crash(rng: &mut Rng) -> Crash {
-    *rng.pick(&Crash::ALL).unwrap_or(&Crash::LoseAll)
+fn draw_crash(rng: &mut Rng) -> CrashMode {
+    *rng.pick(&CrashMode::ALL).unwrap_or(&CrashMode::LoseAll)
 }

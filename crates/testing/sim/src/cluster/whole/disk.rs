@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::bytes::{self, Origin, Payload, Vote};
 
 #[derive(Debug, Clone)]
-pub(super) struct WholeDisk {
+pub(super) struct ControlPlaneDisk {
     pub(super) disk: MemoryDisk,
     pub(super) record: Arc<Mutex<Record>>,
     /// Every boot on this disk or on the disk that it was copied from.
@@ -34,7 +34,7 @@ pub(super) struct Record {
     identity: Vec<u8>,
 }
 
-impl WholeDisk {
+impl ControlPlaneDisk {
     pub(super) fn new(sync: Duration) -> Self {
         let disk = MemoryDisk::new();
         disk.set_sync_time(sync);
@@ -48,7 +48,7 @@ impl WholeDisk {
     pub(super) fn open(&self) -> Arc<dyn Store> {
         let inner = self.disk.open();
         self.read_again();
-        Arc::new(Recorder {
+        Arc::new(MirroringStore {
             inner,
             record: Arc::clone(&self.record),
         })
@@ -158,12 +158,12 @@ impl Record {
 }
 
 #[derive(Debug)]
-struct Recorder {
+struct MirroringStore {
     inner: Arc<dyn Store>,
     record: Arc<Mutex<Record>>,
 }
 
-impl Store for Recorder {
+impl Store for MirroringStore {
     fn load(&self) -> BoxFuture<'_, Result<SavedState, StoreError>> {
         self.inner.load()
     }

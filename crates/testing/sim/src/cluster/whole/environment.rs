@@ -4,7 +4,7 @@ use control::{Clock, Entropy, Liveness, MemberLiveness};
 use model::{Instant, NodeId, Rng, Timestamp};
 use parking_lot::Mutex;
 
-use super::super::clocks::Clocks;
+use super::super::clocks::ClockErrors;
 use super::super::membership::Process;
 use super::world::World;
 
@@ -26,7 +26,7 @@ impl Clock for ProcessEnvironment {
 }
 
 impl ProcessEnvironment {
-    fn clocks(&self) -> Clocks {
+    fn clocks(&self) -> ClockErrors {
         self.world.lock().clocks_of(self.process)
     }
 }

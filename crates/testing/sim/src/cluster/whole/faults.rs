@@ -105,9 +105,9 @@ impl Fault {
 }
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Faults(SortedMap<Fault, u64>);
+pub struct FaultCounts(SortedMap<Fault, u64>);
 
-impl Faults {
+impl FaultCounts {
     pub fn count(&self, fault: Fault) -> u64 {
         self.0.get(&fault).copied().unwrap_or_default()
     }
@@ -123,7 +123,7 @@ impl Faults {
     }
 }
 
-impl fmt::Display for Faults {
+impl fmt::Display for FaultCounts {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let counts = Fault::ALL.map(|fault| format!("{fault:?} {}", self.count(fault)));
         f.write_str(&counts.join(", "))

@@ -14,7 +14,7 @@ use tokio::time::{sleep, timeout};
 use super::super::membership::{Process, address_of};
 use super::environment::ProcessEnvironment;
 use super::faults::Fault;
-use super::process::{End, WholeProcess};
+use super::process::{ControlPlaneProcess, End};
 use super::wire::{SimNetwork, way};
 use super::world::{State, World};
 
@@ -33,7 +33,7 @@ impl World {
             let started = state.now();
             state
                 .processes
-                .insert(process, WholeProcess::new(machine, started));
+                .insert(process, ControlPlaneProcess::new(machine, started));
             let drift = state.draw_drift();
             state.machines[machine].retired = false;
             state.machines[machine].clocks.reset(drift);

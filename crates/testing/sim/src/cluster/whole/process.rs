@@ -3,27 +3,27 @@
 use std::time::Duration;
 
 use control::Control;
-use control::testing::Pause;
+use control::testing::PauseSwitch;
 use model::{Incarnation, Instant, NodeId};
 use simcluster::Machine;
 use tokio::task::AbortHandle;
 
-use super::super::clocks::Clocks;
-use super::disk::WholeDisk;
+use super::super::clocks::ClockErrors;
+use super::disk::ControlPlaneDisk;
 
 #[derive(Debug)]
-pub(super) struct WholeMachine {
-    pub(super) disk: WholeDisk,
-    pub(super) backup: Option<WholeDisk>,
+pub(super) struct ControlPlaneMachine {
+    pub(super) disk: ControlPlaneDisk,
+    pub(super) backup: Option<ControlPlaneDisk>,
     /// The node id to request when joining.
     pub(super) wanted: Option<NodeId>,
     /// Set if the machine is unused or the cluster rejected its last process. Such a machine is not restarted.
     pub(super) retired: bool,
-    pub(super) clocks: Clocks,
+    pub(super) clocks: ClockErrors,
 }
 
 #[derive(Debug)]
-pub(super) struct WholeProcess {
+pub(super) struct ControlPlaneProcess {
     pub(super) machine: Machine,
     pub(super) started: Instant,
     /// `None` until the store has opened.
@@ -34,7 +34,7 @@ pub(super) struct WholeProcess {
     /// Set once the process must exit.
     pub(super) ends: Option<End>,
     /// Pauses the tasks that the simulator runs for this process. `Control` has a separate pause switch.
-    pub(super) pause: Pause,
+    pub(super) pause: PauseSwitch,
     pub(super) waiting: usize,
     tasks: Vec<AbortHandle>,
 }
@@ -47,19 +47,19 @@ pub(super) enum End {
     Refused(String),
 }
 
-impl WholeMachine {
+impl ControlPlaneMachine {
     pub(super) fn new(number: usize, sync: Duration) -> Self {
         Self {
-            disk: WholeDisk::new(sync),
+            disk: ControlPlaneDisk::new(sync),
             backup: None,
             wanted: u16::try_from(number).ok().map(NodeId),
             retired: true,
-            clocks: Clocks::default(),
+            clocks: ClockErrors::default(),
         }
     }
 }
 
-impl WholeProcess {
+impl ControlPlaneProcess {
     pub(super) fn new(machine: Machine, started: Instant) -> Self {
         Self {
             machine,
@@ -68,7 +68,7 @@ impl WholeProcess {
             serves: None,
             stops: false,
             ends: None,
-            pause: Pause::default(),
+            pause: PauseSwitch::default(),
             waiting: 0,
             tasks: Vec::new(),
         }

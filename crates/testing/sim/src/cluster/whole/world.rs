@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use catalog::RaftId;
-use control::testing::Pause;
+use control::testing::PauseSwitch;
 use control::{Control, Timings};
 use model::{Instant, NodeId, Rng};
 use parking_lot::{Mutex, MutexGuard};
@@ -16,12 +16,12 @@ use sorted::{SortedMap, SortedSet};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
-use super::super::clocks::Clocks;
+use super::super::clocks::ClockErrors;
 use super::super::commands::CommandGenerator;
 use super::super::membership::{GossipNetwork, Process};
-use super::WholeReport;
+use super::ControlPlaneReport;
 use super::history::History;
-use super::process::{End, WholeMachine, WholeProcess};
+use super::process::{ControlPlaneMachine, ControlPlaneProcess, End};
 use super::watch::ConsensusObserver;
 use crate::Violation;
 use crate::trace::Trace;
@@ -45,8 +45,8 @@ pub(super) struct State {
     pub(super) rng: Rng,
     pub(super) links: Links,
     pub(super) gossips: GossipNetwork,
-    pub(super) machines: Vec<WholeMachine>,
-    pub(super) processes: SortedMap<Process, WholeProcess>,
+    pub(super) machines: Vec<ControlPlaneMachine>,
+    pub(super) processes: SortedMap<Process, ControlPlaneProcess>,
     pub(super) generator: CommandGenerator,
     pub(super) watch: ConsensusObserver,
     pub(super) history: History,
@@ -57,7 +57,7 @@ pub(super) struct State {
     /// Sync latency of a healthy disk.
     pub(super) sync: Duration,
     pub(super) are_clocks_off: bool,
-    pub(super) report: WholeReport,
+    pub(super) report: ControlPlaneReport,
     pub(super) trace: Trace,
     violation: Option<Violation>,
 }
@@ -74,7 +74,7 @@ impl World {
             links: Links::new(rng.next(), machines),
             gossips: GossipNetwork::new(rng.next(), SwimTimings::LAN),
             machines: (0..machines)
-                .map(|number| WholeMachine::new(number, sync))
+                .map(|number| ControlPlaneMachine::new(number, sync))
                 .collect(),
             processes: SortedMap::new(),
             generator: CommandGenerator::new(rng.next()),
@@ -85,7 +85,7 @@ impl World {
             snapshot_after: *rng.pick(&[20, 60, 200]).unwrap_or(&60),
             sync,
             are_clocks_off: rng.chance(50),
-            report: WholeReport::default(),
+            report: ControlPlaneReport::default(),
             trace,
             violation: None,
             rng,
@@ -236,16 +236,16 @@ impl State {
     }
 
     /// Returns a process's pause switch, or an inert one if the process has exited.
-    pub(super) fn pause_of(&self, process: Process) -> Pause {
+    pub(super) fn pause_of(&self, process: Process) -> PauseSwitch {
         let process = self.processes.get(&process);
         process
             .map(|process| process.pause.clone())
             .unwrap_or_default()
     }
 
-    pub(super) fn clocks_of(&self, process: Process) -> Clocks {
+    pub(super) fn clocks_of(&self, process: Process) -> ClockErrors {
         let machine = self.machine_of(process);
-        machine.map_or_else(Clocks::default, |it| self.machines[it].clocks)
+        machine.map_or_else(ClockErrors::default, |it| self.machines[it].clocks)
     }
 
     pub(super) fn process_on(&self, machine: Machine) -> Option<Process> {

@@ -10,7 +10,7 @@ const PARTITION: PartitionId = PartitionId {
 /// A queue, and its running jobs by offset.
 #[derive(Default)]
 struct Worker {
-    queue: Queue,
+    queue: JobQueue,
     running: SortedMap<u64, Job>,
 }
 
@@ -31,7 +31,7 @@ impl Worker {
         self.queue.fetch(Vec::new(), &Positions::default());
     }
 
-    fn start_by(&mut self, start: impl Fn(&mut Queue) -> Option<Job>, count: usize) -> Vec<u64> {
+    fn start_by(&mut self, start: impl Fn(&mut JobQueue) -> Option<Job>, count: usize) -> Vec<u64> {
         let jobs = std::iter::from_fn(|| start(&mut self.queue)).take(count);
         let jobs: Vec<_> = jobs.map(|job| (job.message.offset, job)).collect();
         let offsets = jobs.iter().map(|(offset, _)| *offset).collect();
@@ -168,7 +168,7 @@ fn a_shutdown_runs_only_overtaken_messages() {
         assert_eq!(worker.start(2), [0, 2]);
         worker.finish(2);
         worker.end(0, end);
-        assert_eq!(worker.start_by(Queue::start_overtaken, 9), expected);
+        assert_eq!(worker.start_by(JobQueue::start_overtaken, 9), expected);
     }
 }
 

@@ -27,7 +27,7 @@ const STRIKES_MAX: u32 = 2;
 const CHARGED_IDS_MAX: usize = 256;
 
 #[derive(Debug)]
-pub(super) struct Breaker {
+pub(super) struct CircuitBreaker {
     /// The limit of concurrent requests. It is 1 after a fault, and grows by 1 with each response.
     window: usize,
     window_max: usize,
@@ -45,7 +45,7 @@ pub(super) struct Breaker {
     next_ticket: Ticket,
 }
 
-/// Identifies a job from [`Breaker::join`] to [`Breaker::leave`].
+/// Identifies a job from [`CircuitBreaker::join`] to [`CircuitBreaker::leave`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Ticket(u64);
 
@@ -73,7 +73,7 @@ pub(super) enum FaultKind {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Decision {
-    /// The job must wait until [`Breaker::try_send`] lets it send again. No request is sent to the endpoint for the
+    /// The job must wait until [`CircuitBreaker::try_send`] lets it send again. No request is sent to the endpoint for the
     /// given duration.
     Retry(Duration),
     CountAttempt,
@@ -96,7 +96,7 @@ struct Job {
     backoff: Backoff,
     /// The number of the job's faults in the current outage.
     faults: u32,
-    /// The value of `Breaker::responses` at the job's first fault. From then on the job is a *suspect*: it may be the
+    /// The value of `CircuitBreaker::responses` at the job's first fault. From then on the job is a *suspect*: it may be the
     /// cause of the faults.
     suspect_since: Option<u64>,
     /// The number of times that this job was the only failing job after another job had succeeded.
@@ -111,7 +111,7 @@ enum JobState {
     Probing,
 }
 
-impl Breaker {
+impl CircuitBreaker {
     pub(super) const fn new(window_max: usize, now: Instant) -> Self {
         Self {
             window: 1,

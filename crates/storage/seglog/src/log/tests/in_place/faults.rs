@@ -20,8 +20,8 @@ fn a_group_with_a_run_is_atomic_wherever_the_power_fails() {
         rig.disk.crash_at(rig.disk.op_count() + step);
         rig.log.append_step();
         let is_acked = rig.acked() == [Ok(()), Ok(())];
-        for (crash, seed) in Crash::ALL.into_iter().cycle().zip(0..64) {
-            let after = Rig::on(rig.disk.crash(crash, seed)).crash(Crash::LoseAll);
+        for (crash, seed) in CrashMode::ALL.into_iter().cycle().zip(0..64) {
+            let after = Rig::on(rig.disk.crash(crash, seed)).crash(CrashMode::LoseAll);
             assert_eq!(first_batch(&after, 0, 1), Some(batch(1, 10)));
             let group = [first_batch(&after, 0, 2), first_batch(&after, 1, 0)];
             let is_whole = group == [Some(batch(2, LARGE)), Some(batch(0, 400))];
@@ -48,7 +48,7 @@ fn a_failed_write_or_sync_of_a_run_stops_the_log() {
         rig.commit();
         assert!(matches!(rig.acked()[..], [Err(AppendError::Stopped(_))]));
         assert_eq!(rig.log.checkpoint_step(), StepOutcome::Idle);
-        let rig = rig.crash(Crash::LoseAll);
+        let rig = rig.crash(CrashMode::LoseAll);
         assert_eq!(
             (first_batch(&rig, 0, 1), rig.end()),
             (Some(batch(1, 10)), 2)
@@ -65,9 +65,9 @@ fn a_checkpoint_between_a_run_and_its_entry_loses_nothing() {
         rig.log.save(checkpoint::CheckpointMode::Always),
         StepOutcome::Worked
     );
-    Rig::on(rig.disk.crash(Crash::KeepAll, 0)).check_records(0..1, LARGE);
+    Rig::on(rig.disk.crash(CrashMode::KeepAll, 0)).check_records(0..1, LARGE);
     assert_eq!(rig.log.commit_step(), StepOutcome::Worked);
-    rig.crash(Crash::LoseAll).check_records(0..2, LARGE);
+    rig.crash(CrashMode::LoseAll).check_records(0..2, LARGE);
 }
 
 #[test]
@@ -80,7 +80,7 @@ fn a_run_that_a_full_disk_rejected_never_appears() {
         rig.queue(0, 1, LARGE).unwrap();
         rig.log.append_step();
         if rig.acked() == [Ok(())] {
-            rig.crash(Crash::LoseAll).check_records(0..2, LARGE);
+            rig.crash(CrashMode::LoseAll).check_records(0..2, LARGE);
             continue;
         }
         rejections += 1;
@@ -88,7 +88,7 @@ fn a_run_that_a_full_disk_rejected_never_appears() {
         rig.log.flush_step();
         rig.append(1..2, 10);
         rig.flush_and_save();
-        let rig = rig.crash(Crash::KeepAll);
+        let rig = rig.crash(CrashMode::KeepAll);
         assert_eq!(
             (first_batch(&rig, 0, 1), rig.end()),
             (Some(batch(1, 10)), 2)
@@ -102,7 +102,7 @@ fn runs_survive_repeated_crashes_on_a_full_disk() {
     let mut rig = rig();
     rig.append(1..4, LARGE);
     for _ in 0..3 {
-        let disk = rig.disk.crash(Crash::LoseAll, 0);
+        let disk = rig.disk.crash(CrashMode::LoseAll, 0);
         disk.set_capacity(Some(0));
         rig = Rig::on(disk);
         assert_eq!(
@@ -120,7 +120,7 @@ fn a_lost_run_is_reported_and_its_offsets_are_not_reused() {
         let rig = rig();
         rig.append(1..3, LARGE);
         spoil(&rig.disk, &rig.file(".segment"));
-        let rig = rig.crash(Crash::KeepAll);
+        let rig = rig.crash(CrashMode::KeepAll);
         let read = rig.log.read(partition(0), offset(2), 1);
         assert!(matches!(read, Err(ReadError::Damaged { .. })), "{read:?}");
         assert_eq!(rig.end(), 3);

@@ -31,7 +31,7 @@ fn only_other_partitions_pass_a_run() {
     assert_eq!(rig.log.commit_step(), StepOutcome::Worked);
     assert_eq!(rig.acked(), [Ok(()), Ok(())]);
     assert!(!is_journaled(&rig, 1));
-    let rig = rig.crash(Crash::LoseAll);
+    let rig = rig.crash(CrashMode::LoseAll);
     let found = rig.log.read(partition(0), offset(1), 1 << 20).unwrap();
     assert_eq!(found, [batch(1, LARGE), batch(2, 10)]);
 }
@@ -46,7 +46,7 @@ fn a_run_waits_until_the_one_before_it_is_committed() {
     assert_eq!(rig.log.commit_step(), StepOutcome::Worked);
     assert_eq!(rig.log.append_step(), StepOutcome::Worked);
     assert!(!is_journaled(&rig, 1) && !is_journaled(&rig, 2));
-    rig.crash(Crash::LoseAll).check_records(0..3, LARGE);
+    rig.crash(CrashMode::LoseAll).check_records(0..3, LARGE);
 }
 
 #[test]
@@ -62,7 +62,7 @@ fn a_run_that_is_refused_while_it_is_written_never_appears() {
     rig.make_room();
     rig.append(1..2, 10);
     rig.append(2..3, LARGE);
-    let rig = rig.crash(Crash::KeepAll);
+    let rig = rig.crash(CrashMode::KeepAll);
     let found = rig.log.read(partition(0), offset(1), 1 << 20).unwrap();
     assert_eq!(found, [batch(1, 10), batch(2, LARGE)]);
 }
@@ -77,6 +77,9 @@ fn a_drop_and_a_shutdown_complete_the_queued_runs() {
         (1..9).for_each(|base| rig.queue(0, base, LARGE).unwrap());
         end(&rig.log);
         assert_eq!(rig.acked(), vec![Ok(()); 8]);
-        assert_eq!(rig.crash(Crash::LoseAll).log.partitions().len(), partitions);
+        assert_eq!(
+            rig.crash(CrashMode::LoseAll).log.partitions().len(),
+            partitions
+        );
     }
 }

@@ -10,7 +10,7 @@ use super::super::check::E1;
 use super::super::publishers::Topic;
 use super::super::readers::poll_of;
 use super::super::world::World;
-use super::reader::ReaderCheck;
+use super::reader::ReaderChecker;
 use crate::check::{Violation, ensure};
 
 impl World {
@@ -31,7 +31,7 @@ impl World {
             return Ok(());
         };
         let stored = self.stored_ends(topic, edge);
-        let mut check = ReaderCheck::during_faults(self.lock().witness.origins.clone());
+        let mut check = ReaderChecker::during_faults(self.lock().witness.origins.clone());
         let mut start = ReadStart::Earliest;
         // The newest batches become readable a moment after their sync.
         self.think(50).await;

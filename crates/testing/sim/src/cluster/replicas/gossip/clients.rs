@@ -13,7 +13,7 @@ use super::super::check::{G2, G5};
 use super::super::contents::BatchNumber;
 use super::super::publishers::{Topic, append};
 use super::super::world::World;
-use super::reader::ReaderCheck;
+use super::reader::ReaderChecker;
 use crate::check::{Violation, ensure};
 
 /// A timeout so short that the client retries while its first attempt is still in flight.
@@ -135,7 +135,7 @@ impl World {
 
     /// Reads the topic from the beginning, forever.
     pub(super) async fn follow(self, topic: Topic) {
-        let mut check = ReaderCheck::during_faults(self.lock().witness.origins.clone());
+        let mut check = ReaderChecker::during_faults(self.lock().witness.origins.clone());
         let mut start = ReadStart::Earliest;
         loop {
             if let Some(polled) = self.poll(&topic, &start).await {

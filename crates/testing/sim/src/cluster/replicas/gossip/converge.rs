@@ -8,7 +8,7 @@ use super::super::check::{G6, G7, HARNESS};
 use super::super::publishers::Topic;
 use super::super::readers::poll_of;
 use super::super::world::{State, World};
-use super::reader::ReaderCheck;
+use super::reader::ReaderChecker;
 use crate::check::{Violation, ensure};
 
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -41,7 +41,7 @@ impl World {
                 continue;
             };
             let origins = self.lock().witness.origins.clone();
-            let mut check = ReaderCheck::after_convergence(origins.clone());
+            let mut check = ReaderChecker::after_convergence(origins.clone());
             let mut start = ReadStart::Earliest;
             loop {
                 let poll = poll_of(&topic.name, start, 1_000, Duration::ZERO);

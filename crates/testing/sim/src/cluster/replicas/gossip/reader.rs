@@ -6,12 +6,12 @@ use sorted::{SortedMap, SortedSet};
 
 use super::super::check::G7;
 use super::super::contents::{BatchNumber, StoredBatch};
-use super::super::origins::Origins;
+use super::super::origins::OriginLogModel;
 use super::super::publishers::{Topic, batch_of};
 use crate::check::{Violation, ensure};
 
-pub(super) struct ReaderCheck {
-    origins: Origins,
+pub(super) struct ReaderChecker {
+    origins: OriginLogModel,
     /// True until the nodes have converged. A batch may be in two origin logs, and a node that lacks one of them cannot
     /// recognise the other copy as a duplicate.
     may_get_both_copies: bool,
@@ -19,8 +19,8 @@ pub(super) struct ReaderCheck {
     begun: SortedSet<BatchNumber>,
 }
 
-impl ReaderCheck {
-    pub(super) const fn during_faults(origins: Origins) -> Self {
+impl ReaderChecker {
+    pub(super) const fn during_faults(origins: OriginLogModel) -> Self {
         Self {
             origins,
             may_get_both_copies: true,
@@ -29,7 +29,7 @@ impl ReaderCheck {
         }
     }
 
-    pub(super) fn after_convergence(origins: Origins) -> Self {
+    pub(super) fn after_convergence(origins: OriginLogModel) -> Self {
         Self {
             may_get_both_copies: false,
             ..Self::during_faults(origins)

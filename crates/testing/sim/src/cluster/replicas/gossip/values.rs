@@ -34,7 +34,7 @@ const AGREEMENT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The topic, and what its clients know. Clones share state.
 #[derive(Debug, Clone)]
-pub(super) struct Values {
+pub(super) struct KeyValueWorkload {
     topic: Topic,
     oldest_timestamp: Timestamp,
     /// The last record of each key in each origin log, as far as receipts and reads have shown.
@@ -55,7 +55,7 @@ struct Value {
 }
 
 impl World {
-    pub(super) async fn create_values(&self) -> Result<Values, Violation> {
+    pub(super) async fn create_values(&self) -> Result<KeyValueWorkload, Violation> {
         let topic = self.create_topic(segmented(self.new_topic("v", 1))).await?;
         self.subscribe_all_nodes(&topic).await?;
         if self.chance(50) {
@@ -67,7 +67,7 @@ impl World {
             let changed = broker.reconfigure(&topic.name, changes).await;
             changed.or_violate(HARNESS)?;
         }
-        Ok(Values {
+        Ok(KeyValueWorkload {
             topic,
             oldest_timestamp: self.wall().before(TIMESTAMP_AGE),
             last_records: Arc::default(),
@@ -77,12 +77,12 @@ impl World {
     }
 
     /// Spawns a publisher for each node.
-    pub(super) fn value_publishers(&self, values: &Values) -> Vec<JoinHandle<()>> {
+    pub(super) fn value_publishers(&self, values: &KeyValueWorkload) -> Vec<JoinHandle<()>> {
         let publish = |machine| tokio::spawn(self.clone().publish_values(values.clone(), machine));
         (0..self.machine_count()).map(publish).collect()
     }
 
-    pub(super) fn value_readers(&self, values: &Values) -> Vec<JoinHandle<()>> {
+    pub(super) fn value_readers(&self, values: &KeyValueWorkload) -> Vec<JoinHandle<()>> {
         let mut readers = vec![tokio::spawn(self.clone().look_up_values(values.clone()))];
         for table in &values.tables {
             let following = self.clone().follow_values(values.clone(), table.clone());
@@ -92,7 +92,7 @@ impl World {
     }
 
     /// Waits until the nodes have the same records, and checks their answers. Call after stopping the publishers.
-    pub(super) async fn check_values(&self, values: &Values) -> Result<(), Violation> {
+    pub(super) async fn check_values(&self, values: &KeyValueWorkload) -> Result<(), Violation> {
         let until = self.now().after(AGREEMENT_TIMEOUT);
         let mut brokers = Vec::new();
         for machine in 0..self.machine_count() {
@@ -140,7 +140,7 @@ impl World {
         Ok(())
     }
 
-    async fn publish_values(self, values: Values, machine: Machine) {
+    async fn publish_values(self, values: KeyValueWorkload, machine: Machine) {
         loop {
             self.think(250).await;
             let Some((life, broker)) = self.broker_on(machine) else {
@@ -162,7 +162,7 @@ impl World {
         }
     }
 
-    fn draw_record(&self, values: &Values) -> Record {
+    fn draw_record(&self, values: &KeyValueWorkload) -> Record {
         let mut value = self.next_batch().to_be_bytes().to_vec();
         value.resize(VALUE_BYTES, 0);
         let time = Duration::from_millis(self.below(TIMESTAMPS));
@@ -178,7 +178,7 @@ impl World {
         format!("key-{}", self.below(KEYS)).into()
     }
 
-    async fn look_up_values(self, values: Values) {
+    async fn look_up_values(self, values: KeyValueWorkload) {
         loop {
             self.think(300).await;
             let key = self.draw_key();
@@ -190,7 +190,7 @@ impl World {
     }
 
     /// Begins a snapshot at a random moment, and follows the topic through random nodes, forever.
-    async fn follow_values(self, values: Values, table: Arc<Mutex<Table>>) {
+    async fn follow_values(self, values: KeyValueWorkload, table: Arc<Mutex<Table>>) {
         let name = &values.topic.name;
         let mut cursor = loop {
             self.think(8_000).await;
@@ -216,7 +216,7 @@ impl World {
     }
 }
 
-impl Values {
+impl KeyValueWorkload {
     fn note(&self, found: &Delivered) {
         let key = found.record.key.clone().unwrap_or_default();
         let new = (found.offset, Value::of(&found.record));

@@ -16,13 +16,13 @@ const SETTLE_TIME: Duration = Duration::from_millis(500);
 pub(super) struct AbsentNodes {
     stopped: Option<Machine>,
     isolated: Option<Machine>,
-    edge: Edge,
+    edge: EdgeState,
     /// The absent nodes that have missed a deletion of the topic.
     pub(super) with_deleted_topic: Vec<Machine>,
 }
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum Edge {
+enum EdgeState {
     #[default]
     NotJoined,
     Connected,
@@ -32,7 +32,7 @@ enum Edge {
 impl AbsentNodes {
     /// Returns the nodes that run, but cannot reach the others.
     pub(super) fn cut_off(&self) -> Vec<Machine> {
-        let edge = (self.edge == Edge::Away).then_some(EDGE);
+        let edge = (self.edge == EdgeState::Away).then_some(EDGE);
         self.isolated.into_iter().chain(edge).collect()
     }
 
@@ -42,7 +42,7 @@ impl AbsentNodes {
 
     /// Returns the nodes that have joined the cluster.
     pub(super) fn members(&self) -> Vec<Machine> {
-        let edge = (self.edge != Edge::NotJoined).then_some(EDGE);
+        let edge = (self.edge != EdgeState::NotJoined).then_some(EDGE);
         (0..HUBS).chain(edge).collect()
     }
 }
@@ -72,7 +72,7 @@ impl Run<'_> {
     }
 
     pub(super) async fn cut_off_edge(&mut self) -> Result<(), Violation> {
-        if self.absences.edge == Edge::NotJoined {
+        if self.absences.edge == EdgeState::NotJoined {
             self.world.admit_edge(EDGE);
             let topics = std::slice::from_ref(&self.name);
             self.until_done(EDGE, async |it| it.subscribe_node(topics, None, true).await)
@@ -81,14 +81,14 @@ impl Run<'_> {
 
         self.world.pass(SETTLE_TIME).await?;
         self.world.lock().cluster.links.away = Some(EDGE);
-        self.absences.edge = Edge::Away;
+        self.absences.edge = EdgeState::Away;
         Ok(())
     }
 
     pub(super) async fn heal(&mut self) -> Result<(), Violation> {
-        if self.absences.edge == Edge::Away {
+        if self.absences.edge == EdgeState::Away {
             self.world.lock().cluster.links.away = None;
-            self.absences.edge = Edge::Connected;
+            self.absences.edge = EdgeState::Connected;
             self.until_current(EDGE).await?;
         }
         self.bring_back_hub().await?;

@@ -39,7 +39,7 @@ pub(super) enum MessageOutcome {
 
 /// The messages that a reader has received, and the duplicates that it must tolerate.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Received {
+pub(super) struct ReceivedMessages {
     numbers: SortedSet<Number>,
     /// The latest message for each key, publishing node, and period between two `Oracle::order_ends`.
     latest: SortedMap<(&'static str, Machine, usize), Number>,
@@ -107,7 +107,7 @@ impl Oracle {
 
     /// Returns the messages that a reader has yet to get. Omits those that a node accepted while it was cut off, if
     /// that node is still `absent`.
-    pub(super) fn missing(&self, received: &Received, absent: &[Machine]) -> Vec<Number> {
+    pub(super) fn missing(&self, received: &ReceivedMessages, absent: &[Machine]) -> Vec<Number> {
         let is_due = |it: &Message| {
             it.fate == MessageOutcome::Stored && !(it.is_late && absent.contains(&it.node))
         };
@@ -119,13 +119,13 @@ impl Oracle {
     }
 
     /// Returns true if a reader has received a message that the topic still has.
-    pub(super) fn has_begun(&self, received: &Received) -> bool {
+    pub(super) fn has_begun(&self, received: &ReceivedMessages) -> bool {
         let mut numbers = received.numbers.iter();
         numbers.any(|it| self.messages[*it].fate == MessageOutcome::Stored)
     }
 
     /// Returns the deleted messages that a reader has received.
-    pub(super) fn deleted(&self, received: &Received) -> Vec<Number> {
+    pub(super) fn deleted(&self, received: &ReceivedMessages) -> Vec<Number> {
         let numbers = received.numbers.iter().copied();
         numbers
             .filter(|it| self.messages[*it].fate == MessageOutcome::Deleted)
@@ -135,7 +135,7 @@ impl Oracle {
     /// Like [`Self::receive`], but also checks that the record's offset has never named another message (H4).
     pub(super) fn receive_record(
         &mut self,
-        received: &mut Received,
+        received: &mut ReceivedMessages,
         record: &Delivered,
     ) -> Result<(), Violation> {
         let number = self.receive(received, record.record.value.as_deref())?;
@@ -155,7 +155,7 @@ impl Oracle {
     /// `received`.
     pub(super) fn receive(
         &self,
-        received: &mut Received,
+        received: &mut ReceivedMessages,
         value: Option<&[u8]>,
     ) -> Result<Number, Violation> {
         let number = number_in(value).filter(|it| *it < self.messages.len());

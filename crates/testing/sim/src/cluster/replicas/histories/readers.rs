@@ -11,7 +11,7 @@ use tokio::time::timeout;
 use super::super::check::{H1, H2};
 use super::super::mqtt_door::{Login, Socket, subscribe};
 use super::super::readers::poll_of;
-use super::oracle::{Number, Received};
+use super::oracle::{Number, ReceivedMessages};
 use super::{Deadline, Run};
 use crate::check::{Violation, ensure};
 
@@ -26,7 +26,7 @@ pub(super) struct Readers(Vec<Reader>);
 #[derive(Debug)]
 pub(super) struct Reader {
     pub(super) kind: ReaderKind,
-    pub(super) received: Received,
+    pub(super) received: ReceivedMessages,
 }
 
 #[derive(Debug, Clone)]
@@ -77,7 +77,7 @@ impl Readers {
         }
     }
 
-    pub(super) fn groups(&self) -> impl Iterator<Item = (&str, &Received)> {
+    pub(super) fn groups(&self) -> impl Iterator<Item = (&str, &ReceivedMessages)> {
         self.0.iter().filter_map(|it| match &it.kind {
             ReaderKind::Group(name) | ReaderKind::Queue(name) => {
                 Some((name.as_str(), &it.received))
@@ -91,7 +91,7 @@ impl Reader {
     pub(super) fn new(kind: ReaderKind) -> Self {
         Self {
             kind,
-            received: Received::default(),
+            received: ReceivedMessages::default(),
         }
     }
 }
@@ -201,7 +201,7 @@ impl Run<'_> {
     async fn poll(
         &mut self,
         start: &mut ReadStart,
-        received: &mut Received,
+        received: &mut ReceivedMessages,
         request: Request,
     ) -> Result<Progress, Violation> {
         let poll = poll_of(&self.name, start.clone(), request.count, request.wait);
@@ -221,7 +221,7 @@ impl Run<'_> {
     async fn consume(
         &mut self,
         group: &str,
-        received: &mut Received,
+        received: &mut ReceivedMessages,
         request: Request,
     ) -> Result<Progress, Violation> {
         let poll = GroupPollRequest {
@@ -256,7 +256,7 @@ impl Run<'_> {
     async fn work(
         &mut self,
         queue: &str,
-        received: &mut Received,
+        received: &mut ReceivedMessages,
         request: Request,
     ) -> Result<Progress, Violation> {
         let take = LeaseRequest {
@@ -297,7 +297,7 @@ impl Run<'_> {
     /// Connects, acknowledges messages until there is a pause, and leaves.
     async fn resume_session(
         &self,
-        received: &mut Received,
+        received: &mut ReceivedMessages,
         request: Request,
     ) -> Result<Progress, Violation> {
         let Some(mut socket) = self.connect_session(request.machine).await else {

@@ -1,6 +1,6 @@
 //! The steps that change the topic.
 
-use broker::{ChangeMode, InvalidGrowth, InvalidSetting, NewTopic, TopicError};
+use broker::{ChangeMode, InvalidPartitionIncrease, InvalidSetting, NewTopic, TopicError};
 use model::{ErrorCode, Mode};
 use simcluster::Machine;
 
@@ -71,7 +71,7 @@ impl Run<'_> {
                 let added = broker.add_partitions(&self.name, count, &[], ChangeMode::Apply);
                 match added.await {
                     Err(TopicError::Setting(InvalidSetting::Growth(
-                        InvalidGrowth::NoIncrease { .. },
+                        InvalidPartitionIncrease::NoIncrease { .. },
                     ))) => Ok(()),
                     added => added,
                 }

@@ -14,7 +14,7 @@ use model::{Instant, Mode, Offset, PartitionIndex, Record};
 use sorted::SortedMap;
 
 use super::super::check::{Q1, Q2, Q3, Q4, Q5};
-use super::{Plan, UNLIMITED_ATTEMPTS};
+use super::{QueueFeatures, UNLIMITED_ATTEMPTS};
 use crate::check::{Violation, ensure};
 
 /// Identifies a job. A redriven copy has the position of its original.
@@ -22,14 +22,14 @@ pub(super) type Position = (PartitionIndex, Offset);
 
 #[derive(Debug)]
 pub(super) struct Ledger {
-    plan: Plan,
+    plan: QueueFeatures,
     /// True once faults have stopped. Workers then acknowledge every job at once.
     pub(super) is_calm: bool,
     pub(super) has_redriven: bool,
     jobs: SortedMap<Position, Job>,
     leases: SortedMap<Lease, HeldLease>,
     /// The latest lease that was live for each scope.
-    holders: SortedMap<Scope, Lease>,
+    holders: SortedMap<LeaseScope, Lease>,
     /// The highest offset delivered for each key, and the time of its first delivery.
     newest: SortedMap<Bytes, (Offset, Instant)>,
 }
@@ -47,7 +47,7 @@ struct Job {
 #[derive(Debug)]
 struct HeldLease {
     position: Position,
-    scope: Scope,
+    scope: LeaseScope,
     duration: Duration,
     until: Instant,
     is_answered: bool,
@@ -55,7 +55,7 @@ struct HeldLease {
 
 /// The set of messages that may have only one live lease.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Scope {
+enum LeaseScope {
     Key(Bytes),
     /// A message without a key, by its number in the queue.
     Message(u64),
@@ -66,7 +66,7 @@ pub(super) const fn position(job: &LeasedRecord) -> Position {
 }
 
 impl Ledger {
-    pub(super) const fn new(plan: Plan) -> Self {
+    pub(super) const fn new(plan: QueueFeatures) -> Self {
         Self {
             plan,
             is_calm: false,
@@ -100,7 +100,8 @@ impl Ledger {
         let record = &job.delivered.record;
         let held = HeldLease {
             position,
-            scope: (record.key.clone()).map_or(Scope::Message(job.lease.number.0), Scope::Key),
+            scope: (record.key.clone())
+                .map_or(LeaseScope::Message(job.lease.number.0), LeaseScope::Key),
             duration: job.duration,
             until: sent.after(job.duration),
             is_answered: false,

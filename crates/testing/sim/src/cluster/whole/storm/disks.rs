@@ -9,7 +9,7 @@ use simcluster::Machine;
 use sorted::SortedSet;
 
 use super::super::bytes::Payload;
-use super::super::disk::WholeDisk;
+use super::super::disk::ControlPlaneDisk;
 use super::super::faults::Fault;
 use super::super::world::{State, World};
 
@@ -67,13 +67,13 @@ impl State {
         self.kill_on(machine, false);
         let place = &mut self.machines[machine];
         place.wanted = node.map(RaftId::node).or(place.wanted);
-        place.disk = WholeDisk::new(self.sync);
+        place.disk = ControlPlaneDisk::new(self.sync);
         self.report.faults.note(Fault::LostDisk);
         self.note(format_args!("the disk of machine {machine} is lost"));
     }
 
     /// Finds a backup that is recognisably stale and whose machine is not needed for the quorum.
-    fn old_backup(&self) -> Option<(Machine, WholeDisk)> {
+    fn old_backup(&self) -> Option<(Machine, ControlPlaneDisk)> {
         let machines = self.machines.iter().enumerate();
         let mut backups = machines.filter_map(|(machine, it)| Some((machine, it.backup.as_ref()?)));
         let found = backups.find(|(machine, it)| {
@@ -90,7 +90,7 @@ impl State {
         self.machines[machine].backup = Some(self.machines[machine].disk.copy(self.sync));
     }
 
-    fn restore(&mut self, machine: Machine, backup: &WholeDisk) {
+    fn restore(&mut self, machine: Machine, backup: &ControlPlaneDisk) {
         self.kill_on(machine, false);
         self.machines[machine].disk = backup.copy(self.sync);
         self.report.faults.note(Fault::OldDisk);
@@ -114,7 +114,7 @@ impl State {
             1 => Some(NodeId(rng.below(8) as u16)),
             _ => self.serving().next().map(|(_, id, _)| id),
         };
-        self.machines[machine].disk = WholeDisk::new(self.sync);
+        self.machines[machine].disk = ControlPlaneDisk::new(self.sync);
         self.machines[machine].wanted = wanted;
         let is_taken = self.serving().any(|(_, id, _)| Some(id) == wanted);
         self.report.faults.note(Fault::Joined);
@@ -127,7 +127,7 @@ impl State {
     ///
     /// That requires that every other node is up and knows of a later start of this node, and that the leader is
     /// reachable. Until then, a restored backup is indistinguishable from a node that was switched off.
-    fn is_known_to_be_old(&self, machine: Machine, backup: &WholeDisk) -> bool {
+    fn is_known_to_be_old(&self, machine: Machine, backup: &ControlPlaneDisk) -> bool {
         let is_other = |control: &Control| {
             let catalog = control.view();
             let mut nodes = catalog.nodes();
@@ -146,7 +146,7 @@ impl State {
     }
 
     /// Returns whether the disk's last voter set has a single voter, which can commit without contacting any peer.
-    fn agrees_alone(&self, disk: &WholeDisk) -> bool {
+    fn agrees_alone(&self, disk: &ControlPlaneDisk) -> bool {
         let record = disk.record.lock();
         let held = record.log.values().rev().map(|(_, payload)| payload);
         let covered = record.covered.map_or(0, |covered| covered as usize + 1);

@@ -24,7 +24,7 @@ fn run(
     mut endpoint: impl FnMut(u64, usize) -> Option<FaultKind>,
 ) -> History {
     let start = Instant::now();
-    let mut breaker = Breaker::new(8, start);
+    let mut breaker = CircuitBreaker::new(8, start);
     let mut queue = VecDeque::from_iter(0..count);
     let mut held = Vec::new();
     let mut history = History::default();
@@ -155,7 +155,7 @@ fn a_job_that_is_always_rate_limited_lets_others_pass() {
 #[test]
 fn a_response_to_an_earlier_request_does_not_shorten_retry_after() {
     let now = Instant::now();
-    let mut breaker = Breaker::new(8, now);
+    let mut breaker = CircuitBreaker::new(8, now);
     breaker.window = 2;
     let [limited, slow] = ["a", "b"].map(|id| breaker.join(id, now));
     assert!(breaker.try_send(limited, now) && breaker.try_send(slow, now));
