@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use broker_partitions::replica::Replica;
 use broker_partitions::topic::GossipTopic;
-use broker_partitions::topic::duplicates::ids::MessageCopy;
+use broker_partitions::topic::duplicates::ids::DuplicateCandidate;
 use model::{PartitionId, PartitionIndex};
 use tokio::sync::MutexGuard;
 use wire::{Batch, BatchHeader};
@@ -63,7 +63,7 @@ impl Gossip {
     ) -> MessageIdLocks<'a> {
         let end = log.synced_end();
         let new = batches.iter().filter(|it| it.header().last_offset >= end);
-        let copies = Vec::from_iter(new.filter_map(|it| MessageCopy::of(log.id.index, it)));
+        let copies = Vec::from_iter(new.filter_map(|it| DuplicateCandidate::of(log.id.index, it)));
         if copies.is_empty() {
             return MessageIdLocks::default();
         }
@@ -86,11 +86,11 @@ impl Gossip {
         }
     }
 
-    async fn pair_with_forgotten(&self, topic: &GossipTopic, copies: Vec<MessageCopy>) {
+    async fn pair_with_forgotten(&self, topic: &GossipTopic, copies: Vec<DuplicateCandidate>) {
         let topic = topic.clone();
         let has_found = self.node.on_disk(move |store| {
             topic.search_and_pair(store, &copies);
-            let is_paired = |it: &MessageCopy| topic.has_other_copies(it.spot());
+            let is_paired = |it: &DuplicateCandidate| topic.has_other_copies(it.spot());
             copies.iter().any(is_paired)
         });
 
@@ -105,7 +105,7 @@ impl Gossip {
         &self,
         topic: &GossipTopic,
         log: PartitionIndex,
-        copies: &[MessageCopy],
+        copies: &[DuplicateCandidate],
     ) {
         let mut candidates = Vec::new();
         for other in topic.other_logs_with_ids(log) {

@@ -19,7 +19,7 @@ use broker_partitions::node::Node;
 use broker_partitions::node::tenants::budget_of;
 use broker_partitions::topic::Topic;
 pub(crate) use broker_read::IndexFreshness;
-use broker_read::{IndexState, KeyIndex, KeyTable, KeyTableInput};
+use broker_read::{KeyIndex, KeyIndexState, KeyTable, KeyTableInput};
 use memory::PoolShare;
 use model::{Timestamp, TopicName};
 use mqtt::{Refusal, RetainedIndex, RetainedSource, RetainedView};
@@ -47,7 +47,7 @@ const ROOM_BYTES_MIN: usize = 2 << 20;
 #[derive(Debug, Default)]
 pub(crate) struct RetainedIndexes(Mutex<SortedMap<TopicName, Arc<SharedIndex>>>);
 
-type LockedIndex = OwnedMutexGuard<IndexState<RetainedTable>>;
+type LockedIndex = OwnedMutexGuard<KeyIndexState<RetainedTable>>;
 
 #[derive(Debug)]
 struct SharedIndex {

@@ -27,9 +27,9 @@ pub(super) struct Position {
     pub(super) has_more: bool,
 }
 
-/// An amount of records.
+/// The maximum number of records and bytes to read.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct ReadAmount {
+pub(super) struct ReadLimit {
     pub(super) records: usize,
     pub(super) bytes: usize,
 }
@@ -47,8 +47,8 @@ type Queues = SortedMap<PartitionIndex, VecDeque<Delivered>>;
 pub(super) fn next_refill(
     found: &DecodedRecords,
     unfinished: &[PartitionIndex],
-    max: ReadAmount,
-) -> Option<(PartitionIndex, ReadAmount)> {
+    max: ReadLimit,
+) -> Option<(PartitionIndex, ReadLimit)> {
     if unfinished.is_empty() {
         return None;
     }
@@ -70,7 +70,7 @@ pub(super) fn next_refill(
     let due = (found.records.iter())
         .filter(|it| (it.record.timestamp, it.partition) <= (time, partition));
     let due_bytes: usize = due.clone().map(|it| it.record.size()).sum();
-    let room = ReadAmount {
+    let room = ReadLimit {
         records: (2 * max.records)
             .saturating_sub(found.records.len())
             .min(count.max(1)),
@@ -85,7 +85,7 @@ pub(super) fn next_refill(
 pub(super) fn sort(
     found: &mut DecodedRecords,
     positions: &mut [Position],
-    max: ReadAmount,
+    max: ReadLimit,
     now: Timestamp,
     hold: Duration,
 ) -> Option<Duration> {
@@ -113,7 +113,7 @@ fn release(
     now: Timestamp,
     hold: Duration,
     released: &mut Vec<Delivered>,
-    max: ReadAmount,
+    max: ReadLimit,
 ) -> Option<Duration> {
     let time = |record: &Delivered| {
         let time = record.record.timestamp.unwrap_or(now);
@@ -191,9 +191,9 @@ mod tests {
         }
     }
 
-    fn amount(records: usize) -> ReadAmount {
+    fn amount(records: usize) -> ReadLimit {
         let bytes = usize::MAX;
-        ReadAmount { records, bytes }
+        ReadLimit { records, bytes }
     }
 
     /// Reads the logs to their ends, `share` records of each at a time, and returns the delivered partitions and

@@ -15,7 +15,7 @@ use model::{Offset, PartitionIndex, Record, Timestamp};
 use wire::cursor::Cursor;
 use wire::{Batch, Compression};
 
-use super::by_time::ReadAmount;
+use super::by_time::ReadLimit;
 use super::output::{BatchSource, OutputPolicy, ScanOutput};
 use super::scan::{Scan, ScanRange};
 use super::{ActiveRead, by_time};
@@ -195,7 +195,7 @@ impl ScanOutput for RecordDecoder {
             .iter()
             .filter(|&&(index, next)| scan.has_updates_at(index, next));
         let unfinished = Vec::from_iter(unfinished.map(|it| it.0));
-        let max = ReadAmount {
+        let max = ReadLimit {
             records: scan.output.max_records,
             bytes: scan.max_bytes.bytes(),
         };
@@ -221,7 +221,7 @@ impl ScanOutput for RecordDecoder {
             has_more: scan.has_updates_at(partition, next),
         };
         let mut positions: Vec<_> = scan.positions.iter().map(position).collect();
-        let max = ReadAmount {
+        let max = ReadLimit {
             records: scan.output.max_records,
             // Apply the byte limit only after a refill, because only a refill reads beyond it.
             bytes: (scan.output.refilled_at.take()).map_or(usize::MAX, |_| scan.max_bytes.bytes()),

@@ -24,7 +24,7 @@ use tokio::time::{Instant, timeout_at};
 
 use self::hashed::HashedKeyTable;
 pub(crate) use self::hashed::KeyLookup;
-pub use self::index::{IndexFreshness, IndexState, KeyIndex, KeyTable, KeyTableInput};
+pub use self::index::{IndexFreshness, KeyIndex, KeyIndexState, KeyTable, KeyTableInput};
 use crate::ReadService;
 
 /// The minimum time that a request spends on building an index before it proceeds without one. The next request continues the
@@ -53,7 +53,7 @@ impl ReadService {
         mode: ReadMode,
         freshness: IndexFreshness,
         until: Instant,
-    ) -> Result<Option<OwnedMutexGuard<IndexState<HashedKeyTable>>>, FetchError> {
+    ) -> Result<Option<OwnedMutexGuard<KeyIndexState<HashedKeyTable>>>, FetchError> {
         let index = self.key_index(topic);
         let locked = timeout_at(until, index.lock(self, topic, mode, freshness));
         locked.await.ok().transpose()

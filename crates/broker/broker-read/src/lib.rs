@@ -71,7 +71,9 @@ use self::ahead::PrefetchReader;
 pub use self::ahead::ReadAhead;
 pub use self::decode::{RecordDecoder, WholeBatch, detached};
 pub use self::fetches::FetchSize;
-pub use self::keys::{IndexFreshness, IndexState, KeyIndex, KeyIndexes, KeyTable, KeyTableInput};
+pub use self::keys::{
+    IndexFreshness, KeyIndex, KeyIndexState, KeyIndexes, KeyTable, KeyTableInput,
+};
 pub use self::output::ScanOutput;
 pub use self::position::{ChainBounds, TopicExtents};
 pub use self::progress::ActiveRead;

@@ -71,7 +71,7 @@ pub struct RestoreArgs {
 }
 
 #[derive(Debug, Serialize)]
-struct Summary {
+struct RestoreSummary {
     topics: usize,
     records: u64,
     groups: usize,
@@ -176,7 +176,7 @@ async fn carry_out(
     plan: Plan<'_>,
     transport: Arc<dyn Transport>,
     directory: Directory,
-) -> Outcome<Summary> {
+) -> Outcome<RestoreSummary> {
     let Plan {
         manifest,
         cluster,
@@ -272,7 +272,7 @@ impl Run {
         topics: Vec<(&SelectedTopic<'_>, &Delivered)>,
         access: SavedAccess,
         is_whole: bool,
-    ) -> Outcome<Summary> {
+    ) -> Outcome<RestoreSummary> {
         // Reserve the names of all topics before copying any. Otherwise a producer that connects during the restore
         // could auto-create a topic that is still to be restored.
         let begun = stream::iter(&topics).map(|(topic, _)| async move {
@@ -323,7 +323,7 @@ impl Run {
             ));
         }
 
-        Ok(Summary {
+        Ok(RestoreSummary {
             topics: topics.len(),
             records: topics.iter().map(|it| it.selected.copied.records()).sum(),
             delayed_messages: topics.iter().map(|it| it.delayed).sum(),
@@ -366,7 +366,7 @@ impl Run {
     }
 }
 
-impl Summary {
+impl RestoreSummary {
     fn text(&self) -> String {
         let mut parts = vec![
             counted(self.topics as u64, "topic"),

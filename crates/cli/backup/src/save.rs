@@ -41,7 +41,7 @@ use terminal::units::Span;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep};
 
-use self::summary::Summary;
+use self::summary::BackupSummary;
 
 /// The number of topics, and of logs, that are copied at once. Copying a log buffers up to one backup file in memory.
 const AT_ONCE: usize = 8;
@@ -160,7 +160,7 @@ async fn update(
     is_stale: bool,
     pass: PassOptions,
     interrupt: LocalBoxFuture<'_, ()>,
-) -> Outcome<Summary> {
+) -> Outcome<BackupSummary> {
     let (previous, changed) = earlier_runs(directory, cluster.id, pass.is_full)?;
     // A manifest lists the newest state of a topic first. Iterate in reverse, so that the newest state comes last and
     // overwrites the older ones in the maps below.

@@ -247,7 +247,7 @@ mod tests {
             ..voting()
         };
         assert!(lack(leaderless).unwrap().contains("no controller"));
-        // While the third node drains, the other two need only one voter.
+        // A draining node does not vote. That leaves two nodes, and a cluster of two has one voter.
         let mut draining = first_alone;
         draining.nodes[2].state = "draining".into();
         assert_eq!(lack(draining), None);

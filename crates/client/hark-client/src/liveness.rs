@@ -208,7 +208,8 @@ mod tests {
         assert_eq!(waited, Some(PROBE_AFTER + PROBE_TIMEOUT_MAX));
     }
 
-    /// Paused time jumps to the next timer while bytes are under way.
+    /// Spawns a ticker. The paused clock advances to the next timer while a task waits for a socket, so without the
+    /// ticker a timeout could fire before the bytes arrive.
     fn keep_a_timer_close() {
         tokio::spawn(async {
             loop {

@@ -34,7 +34,7 @@ pub(crate) struct Member {
     /// In a mixed group, the partitions that were revoked from a cooperative member. The member keeps reading them
     /// until it has seen its new assignment. Sorted.
     pub(crate) revoked: Arc<[PartitionId]>,
-    pub(crate) waiting: AwaitedEvent,
+    pub(crate) waiting: PendingMemberRequest,
     /// The session deadline. It does not apply while the member waits for a reply.
     pub(crate) expires: Instant,
     /// Set for a reconciling member. Its subscription is `ByServer`, and it has no `assignment`.
@@ -53,7 +53,7 @@ pub(crate) struct Reconciliation {
 /// The event that a member's pending join or sync waits for. A waiting member cannot send heartbeats, so its session
 /// does not expire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum AwaitedEvent {
+pub(crate) enum PendingMemberRequest {
     /// No request is pending, so the session timer runs.
     No,
     /// The end of the join phase.
@@ -64,7 +64,7 @@ pub(crate) enum AwaitedEvent {
     Write(WriteId),
 }
 
-impl AwaitedEvent {
+impl PendingMemberRequest {
     /// Returns the token of a pending join or sync that has no reply queued yet.
     pub(crate) const fn token(self) -> Option<CallId> {
         match self {
@@ -86,7 +86,7 @@ impl Member {
             subscription: join.subscription,
             assignment: Assignment::None,
             revoked: Arc::default(),
-            waiting: AwaitedEvent::No,
+            waiting: PendingMemberRequest::No,
             expires: Instant::ZERO,
             reconciliation: None,
         }
@@ -103,7 +103,7 @@ impl Member {
             subscription: stored.subscription.clone(),
             assignment: stored.assignment.clone(),
             revoked: Arc::default(),
-            waiting: AwaitedEvent::No,
+            waiting: PendingMemberRequest::No,
             expires: now.after(stored.session_timeout),
             reconciliation: None,
         }
@@ -121,7 +121,7 @@ impl Member {
             subscription: MemberSubscription::ByServer { topics },
             assignment: Assignment::None,
             revoked: Arc::default(),
-            waiting: AwaitedEvent::No,
+            waiting: PendingMemberRequest::No,
             expires: now.after(state.session_timeout),
             reconciliation: Some(Box::new(Reconciliation {
                 matched_at: 0,
@@ -184,11 +184,11 @@ impl Member {
     }
 
     pub(crate) const fn is_joining(&self) -> bool {
-        matches!(self.waiting, AwaitedEvent::Join(_))
+        matches!(self.waiting, PendingMemberRequest::Join(_))
     }
 
     pub(crate) fn is_expired(&self, now: Instant) -> bool {
-        self.waiting == AwaitedEvent::No && self.deadline() <= now
+        self.waiting == PendingMemberRequest::No && self.deadline() <= now
     }
 
     /// Returns the time at which the member is removed: when its session expires, or when its deadline for giving up

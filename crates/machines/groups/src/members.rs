@@ -7,7 +7,7 @@ use model::{Instant, PartitionId};
 use sorted::{Entry, SortedMap};
 
 use crate::consumer_protocol::is_standard_assignor;
-use crate::member::{AwaitedEvent, Member};
+use crate::member::{Member, PendingMemberRequest};
 use crate::{
     Assignment, CallId, Error, InstanceId, JoinRequest, MemberId, MemberSubscription,
     ReconcilingMember,
@@ -268,7 +268,11 @@ impl Members {
 
     /// Sets the event that a member waits for. Returns the token of the member's earlier join or sync, if that was
     /// still pending.
-    pub(crate) fn set_waiting(&mut self, id: &MemberId, waiting: AwaitedEvent) -> Option<CallId> {
+    pub(crate) fn set_waiting(
+        &mut self,
+        id: &MemberId,
+        waiting: PendingMemberRequest,
+    ) -> Option<CallId> {
         let member = self.by_id.get_mut(id)?;
         self.joining -= usize::from(member.is_joining());
         let before = core::mem::replace(&mut member.waiting, waiting);

@@ -146,8 +146,8 @@ pub struct HeldPartition {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ReconciliationState {
     Empty,
-    /// A rebalance is pending, so the new targets are not computed yet. Usually it waits for the non-reconciling
-    /// members to rejoin.
+    /// A rebalance is pending, so the new targets are not computed yet. Usually it waits for members that do not use
+    /// KIP-848, such as classic members, to rejoin.
     Assigning,
     Reconciling,
     Stable,

@@ -31,13 +31,13 @@ pub enum DirectoryState {
 /// directory.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Continuity {
-    pub outdated: Option<SuspectBoot>,
-    pub unconfirmed: Option<SuspectBoot>,
+    pub outdated: Option<SuspectedRollback>,
+    pub unconfirmed: Option<SuspectedRollback>,
 }
 
 /// A boot at which the data directory may have been outdated, and the epoch that it started.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct SuspectBoot {
+pub struct SuspectedRollback {
     pub at: Timestamp,
     pub epoch: LeaderEpoch,
 }
@@ -82,8 +82,10 @@ impl Continuity {
         let epoch = LeaderEpoch(self.epoch().0.max(by_clock).saturating_add(1));
         match directory {
             DirectoryState::Current => {}
-            DirectoryState::Unconfirmed => self.unconfirmed = Some(SuspectBoot { at: now, epoch }),
-            DirectoryState::Outdated => self.outdated = Some(SuspectBoot { at: now, epoch }),
+            DirectoryState::Unconfirmed => {
+                self.unconfirmed = Some(SuspectedRollback { at: now, epoch })
+            }
+            DirectoryState::Outdated => self.outdated = Some(SuspectedRollback { at: now, epoch }),
         }
         self
     }
@@ -97,7 +99,7 @@ impl Continuity {
     /// Checks that no offset after the local end of a log was ever used.
     pub fn check(&self, log: &OwnLogState) -> Result<(), JumpCause> {
         let applies =
-            |boot: SuspectBoot| log.created <= boot.at && log.last_epoch < Some(boot.epoch);
+            |boot: SuspectedRollback| log.created <= boot.at && log.last_epoch < Some(boot.epoch);
         match log.replicas {
             ReplicaComparison::SomeAhead => Err(JumpCause::ReplicaAhead),
             _ if self.outdated.is_some_and(applies) => Err(JumpCause::OutdatedDirectory),

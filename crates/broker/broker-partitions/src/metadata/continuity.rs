@@ -4,7 +4,7 @@
 //! The table is created at the first boot of a release that supports it.
 
 use model::{LeaderEpoch, Timestamp};
-use replica::continuity::{Continuity, DirectoryState, SuspectBoot};
+use replica::continuity::{Continuity, DirectoryState, SuspectedRollback};
 use rusqlite::{Row, params};
 
 use super::MetadataDb;
@@ -89,10 +89,12 @@ impl MetadataDb {
     }
 }
 
-fn suspect_boot(row: &Row<'_>, column: usize) -> rusqlite::Result<Option<SuspectBoot>> {
+fn suspect_boot(row: &Row<'_>, column: usize) -> rusqlite::Result<Option<SuspectedRollback>> {
     let at = row
         .get::<_, Option<i64>>(column)?
         .and_then(Timestamp::from_millis);
     let epoch = row.get::<_, Option<u32>>(column + 1)?.map(LeaderEpoch);
-    Ok(at.zip(epoch).map(|(at, epoch)| SuspectBoot { at, epoch }))
+    Ok(at
+        .zip(epoch)
+        .map(|(at, epoch)| SuspectedRollback { at, epoch }))
 }

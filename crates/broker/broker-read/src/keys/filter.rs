@@ -18,12 +18,12 @@ use wire::cursor::{Cursor, SnapshotProgress};
 use wire::{REPEAT_HEADER, RecordVersion};
 
 use super::hashed::{HashedKeyTable, LastRecord};
-use super::{IndexFreshness, IndexState};
+use super::{IndexFreshness, KeyIndexState};
 use crate::{ReadService, detached};
 
 /// Decides for each record of one read, in order, whether the reader gets it.
 struct RecordFilter<'a> {
-    index: &'a IndexState<HashedKeyTable>,
+    index: &'a KeyIndexState<HashedKeyTable>,
     link: &'a Topic,
     generation: usize,
     /// The snapshot's end. Set only while superseded records are being skipped.

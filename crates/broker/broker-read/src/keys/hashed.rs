@@ -16,7 +16,7 @@ use sorted::SortedMap;
 use tokio::time::Instant;
 use wire::RecordVersion;
 
-use super::{IndexState, KeyTable, KeyTableInput};
+use super::{KeyIndexState, KeyTable, KeyTableInput};
 
 /// The number of buckets. Many small buckets grow in small steps, whereas a single hash table would double its memory, and need
 /// three times as much while it does.
@@ -85,7 +85,7 @@ struct Entry {
     timestamp: Timestamp,
 }
 
-impl IndexState<HashedKeyTable> {
+impl KeyIndexState<HashedKeyTable> {
     pub(crate) fn look_up(&self, key: &[u8]) -> KeyLookup {
         if self.progress.is_in_predecessor {
             return KeyLookup::Unknown;

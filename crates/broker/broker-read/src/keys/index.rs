@@ -57,7 +57,7 @@ pub enum IndexFreshness {
 
 #[derive(Debug)]
 pub struct KeyIndex<T> {
-    state: Arc<Mutex<IndexState<T>>>,
+    state: Arc<Mutex<KeyIndexState<T>>>,
     /// The number of [`IndexFreshness::Current`] lookups so far. One update serves all lookups that arrived before it
     /// began.
     requests: AtomicU64,
@@ -65,7 +65,7 @@ pub struct KeyIndex<T> {
 
 /// A key table, and the position up to which it has indexed its topic.
 #[derive(Debug)]
-pub struct IndexState<T> {
+pub struct KeyIndexState<T> {
     table: T,
     pub(super) progress: IndexProgress,
     served: u64,
@@ -85,7 +85,7 @@ pub(super) struct IndexProgress {
 
 impl<T: KeyTable> KeyIndex<T> {
     pub fn new(topic: TopicId, table: T) -> Self {
-        let state = IndexState {
+        let state = KeyIndexState {
             table,
             progress: IndexProgress::new(topic),
             served: 0,
@@ -104,7 +104,7 @@ impl<T: KeyTable> KeyIndex<T> {
         topic: &Arc<Topic>,
         mode: ReadMode,
         freshness: IndexFreshness,
-    ) -> Result<OwnedMutexGuard<IndexState<T>>, FetchError> {
+    ) -> Result<OwnedMutexGuard<KeyIndexState<T>>, FetchError> {
         let ticket = match freshness {
             IndexFreshness::Current => self.requests.fetch_add(1, SeqCst) + 1,
             IndexFreshness::Known => self.requests.load(SeqCst).max(1),
@@ -121,7 +121,7 @@ impl<T: KeyTable> KeyIndex<T> {
     }
 }
 
-impl<T> IndexState<T> {
+impl<T> KeyIndexState<T> {
     /// Returns true if `record`, which is stored in the topic `link`, may have replaced a record that compaction
     /// removed before the index saw it.
     pub(super) fn may_lack_earlier(&self, link: TopicId, record: RecordVersion) -> bool {
@@ -135,7 +135,7 @@ impl<T> IndexState<T> {
     }
 }
 
-impl<T> Deref for IndexState<T> {
+impl<T> Deref for KeyIndexState<T> {
     type Target = T;
 
     fn deref(&self) -> &T {
@@ -143,7 +143,7 @@ impl<T> Deref for IndexState<T> {
     }
 }
 
-impl<T> DerefMut for IndexState<T> {
+impl<T> DerefMut for KeyIndexState<T> {
     fn deref_mut(&mut self) -> &mut T {
         &mut self.table
     }

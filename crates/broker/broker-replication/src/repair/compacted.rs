@@ -57,7 +57,7 @@ impl Replication {
         self.node.try_on_disk(rewrite).await
     }
 
-    /// Returns the offsets of the finished part of a log that contains `at`.
+    /// Returns the offsets of the compaction unit, such as a rolled segment, that contains `at`.
     pub(crate) async fn finished_part(
         &self,
         id: PartitionId,

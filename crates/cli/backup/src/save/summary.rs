@@ -11,7 +11,7 @@ use terminal::units::Size;
 use super::Run;
 
 #[derive(Debug, Serialize)]
-pub(super) struct Summary {
+pub(super) struct BackupSummary {
     topics: usize,
     deleted_topics: usize,
     records: u64,
@@ -26,7 +26,7 @@ pub(super) struct Summary {
 }
 
 impl Run {
-    pub(super) fn summary(&self, manifest: &Manifest) -> Summary {
+    pub(super) fn summary(&self, manifest: &Manifest) -> BackupSummary {
         let topics = &manifest.topics;
         let unreachable = self.unreachable.borrow();
         if !unreachable.is_empty() {
@@ -47,7 +47,7 @@ impl Run {
             .chain(&manifest.sessions);
         let sizes = SortedMap::from_iter(files.map(|it| (it.name, it.bytes)));
 
-        Summary {
+        BackupSummary {
             topics: topics.len() - deleted_topics,
             deleted_topics,
             records: topics.iter().map(CopiedTopic::records).sum(),
@@ -60,7 +60,7 @@ impl Run {
     }
 }
 
-impl Summary {
+impl BackupSummary {
     /// Prints the summary. Fails if the backup has problems.
     pub(super) fn show(&self, out: &mut Out) -> Outcome {
         out.show_text(self, || self.text())?;

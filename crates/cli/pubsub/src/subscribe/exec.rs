@@ -232,8 +232,8 @@ impl Runner {
         Demand::None
     }
 
-    /// Returns the topics in which at least `min` messages wait for slow commands with the same keys. Each of these topics
-    /// has a running command, so `--jobs` bounds the memory that their messages use.
+    /// Returns the topics with at least `min` blocked messages. A message is blocked while a command runs for an
+    /// earlier message with its key. Each such topic occupies a job, so `--jobs` limits their number and their memory.
     fn topics_to_pause(&self, min: usize) -> Option<PausedTopics> {
         let queue = self.source.queue();
         let after = queue.read_from();

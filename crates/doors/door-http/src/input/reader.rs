@@ -20,7 +20,8 @@ use crate::route::RouteTable;
 pub(crate) struct Reader {
     pub(crate) connection: Arc<Connection>,
     method: Method,
-    /// The route's path pattern, if a browser may have sent the request for a link or an image. Otherwise `None`.
+    /// The route's path pattern, if a web page may have triggered the request, as with `<a href>` or `<img src>`.
+    /// Such a request must have no side effects.
     link_to: Option<&'static str>,
 }
 

@@ -6,7 +6,7 @@ use model::Instant;
 use model::limits::{GROUP_BYTES_MAX, GROUP_MEMBER_BYTES_MAX};
 
 use super::{Context, Group, State};
-use crate::member::{AwaitedEvent, MEMBER_BYTES, Member};
+use crate::member::{MEMBER_BYTES, Member, PendingMemberRequest};
 use crate::{
     Assignment, CallId, CandidateMember, Error, GroupReply, JoinReply, JoinRequest, MemberId,
     MemberSubscription,
@@ -73,7 +73,7 @@ impl Group {
         self.note_user(cx, &id);
         self.prepare(cx);
         self.delay_initial(cx);
-        self.wait(cx, &id, AwaitedEvent::Join(token));
+        self.wait(cx, &id, PendingMemberRequest::Join(token));
         self.complete_if_joined(cx);
     }
 
@@ -99,12 +99,12 @@ impl Group {
         self.members.update(id, join);
         self.note_user(cx, id);
         if answered_at_once {
-            self.wait(cx, id, AwaitedEvent::No);
+            self.wait(cx, id, PendingMemberRequest::No);
             self.renew_session(id, cx.now);
             self.reply_joined(cx, token, id, false);
         } else {
             self.prepare(cx);
-            self.wait(cx, id, AwaitedEvent::Join(token));
+            self.wait(cx, id, PendingMemberRequest::Join(token));
             self.complete_if_joined(cx);
         }
         Ok(())
@@ -150,10 +150,10 @@ impl Group {
         if self.state == State::Stable && keeps_assignment && self.vote() == self.protocol {
             let answer = self.joined(&new, led);
             let ticket = self.store(cx, [(token, answer)].into());
-            self.wait(cx, &new, AwaitedEvent::Write(ticket));
+            self.wait(cx, &new, PendingMemberRequest::Write(ticket));
         } else {
             self.prepare(cx);
-            self.wait(cx, &new, AwaitedEvent::Join(token));
+            self.wait(cx, &new, PendingMemberRequest::Join(token));
             self.complete_if_joined(cx);
         }
 
@@ -224,14 +224,19 @@ impl Group {
     fn reply_joined(&mut self, cx: &mut Context<'_>, token: CallId, id: &MemberId, skip: bool) {
         let answer = self.joined(id, skip);
         if let Some(ticket) = self.unwritten {
-            self.wait(cx, id, AwaitedEvent::Write(ticket));
+            self.wait(cx, id, PendingMemberRequest::Write(ticket));
         }
         cx.out.reply_after(self.unwritten, (token, answer));
     }
 
     /// Sets the event that a member's pending join or sync waits for. If the member has an earlier request pending,
     /// that one fails with `RebalanceInProgress`.
-    pub(super) fn wait(&mut self, cx: &mut Context<'_>, id: &MemberId, waiting: AwaitedEvent) {
+    pub(super) fn wait(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: &MemberId,
+        waiting: PendingMemberRequest,
+    ) {
         if let Some(given_up) = self.members.set_waiting(id, waiting) {
             cx.out.refuse(given_up, Error::RebalanceInProgress);
         }

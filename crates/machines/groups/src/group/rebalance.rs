@@ -12,7 +12,7 @@ use super::session::retention;
 use super::{Context, Group, State};
 use crate::assign::{Subscriber, assign};
 use crate::insert::InsertAll;
-use crate::member::{AwaitedEvent, Member};
+use crate::member::{Member, PendingMemberRequest};
 use crate::outbox::Reply;
 use crate::record::AssignmentSource;
 use crate::topics::Topics;
@@ -61,9 +61,9 @@ impl Group {
 
         for id in self
             .members
-            .ids_where(|member| matches!(member.waiting, AwaitedEvent::Sync(_)))
+            .ids_where(|member| matches!(member.waiting, PendingMemberRequest::Sync(_)))
         {
-            self.wait(cx, &id, AwaitedEvent::No);
+            self.wait(cx, &id, PendingMemberRequest::No);
             self.renew_session(&id, cx.now);
         }
 
@@ -262,7 +262,8 @@ impl Group {
         let joined = self.members.ids_where(Member::is_joining);
         let ticket = self.store(cx, replies);
         for id in &joined {
-            self.members.set_waiting(id, AwaitedEvent::Write(ticket));
+            self.members
+                .set_waiting(id, PendingMemberRequest::Write(ticket));
         }
     }
 

@@ -6,7 +6,7 @@ use core::time::Duration;
 use model::Instant;
 
 use super::{Context, Group, State};
-use crate::member::{AwaitedEvent, Member};
+use crate::member::{Member, PendingMemberRequest};
 use crate::{CallId, Error, GroupReply, LeaveRequest, LeavingMember, MemberFence, MemberId};
 
 impl Group {
@@ -118,7 +118,7 @@ impl Group {
         let alive = self
             .members
             .iter()
-            .filter(|member| member.waiting == AwaitedEvent::No);
+            .filter(|member| member.waiting == PendingMemberRequest::No);
         let sessions = alive.map(Member::deadline);
         let state = match self.state {
             State::Empty { since } => Some(since.after(retention(cx))),

@@ -8,7 +8,7 @@ use model::{PartitionId, TopicId, TopicName};
 use super::timings::Timings;
 use super::{Context, Group, State};
 use crate::commits::{Commits, Slot};
-use crate::member::{AwaitedEvent, Member};
+use crate::member::{Member, PendingMemberRequest};
 use crate::outbox::Reply;
 use crate::record::{AssignmentSource, Membership};
 use crate::restore::StoredGroup;
@@ -265,9 +265,9 @@ impl Group {
         }
         for id in self
             .members
-            .ids_where(|member| member.waiting == AwaitedEvent::Write(ticket))
+            .ids_where(|member| member.waiting == PendingMemberRequest::Write(ticket))
         {
-            self.members.set_waiting(&id, AwaitedEvent::No);
+            self.members.set_waiting(&id, PendingMemberRequest::No);
             self.renew_session(&id, cx.now);
         }
     }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use model::limits::GROUP_BYTES_MAX;
 
 use super::{Context, Group, State};
-use crate::member::AwaitedEvent;
+use crate::member::PendingMemberRequest;
 use crate::record::AssignmentSource;
 use crate::{Assignment, CallId, Error, GroupReply, MemberId, SyncReply, SyncRequest};
 
@@ -38,7 +38,7 @@ impl Group {
             State::Completing { .. } if self.is_leading_client(&id) => {
                 self.accept_assignments(cx, token, &id, sync.assignments)?;
             }
-            State::Completing { .. } => self.wait(cx, &id, AwaitedEvent::Sync(token)),
+            State::Completing { .. } => self.wait(cx, &id, PendingMemberRequest::Sync(token)),
             State::Stable => {
                 let reply = (token, self.synced(&id));
                 cx.out.reply_after(self.unwritten, reply);
@@ -70,7 +70,7 @@ impl Group {
         for (id, bytes) in assignments {
             self.members.set_assignment(&id, Assignment::Opaque(bytes));
         }
-        self.wait(cx, leader, AwaitedEvent::Sync(token));
+        self.wait(cx, leader, PendingMemberRequest::Sync(token));
         self.state = State::Stable;
         self.assigner = AssignmentSource::Leader;
         self.reply_to_syncs(cx);
@@ -80,24 +80,25 @@ impl Group {
     fn reply_to_syncs(&mut self, cx: &mut Context<'_>) {
         let syncing = self
             .members
-            .ids_where(|member| matches!(member.waiting, AwaitedEvent::Sync(_)));
+            .ids_where(|member| matches!(member.waiting, PendingMemberRequest::Sync(_)));
         let mut replies = Vec::new();
         for id in &syncing {
-            let token = self.members.set_waiting(id, AwaitedEvent::No);
+            let token = self.members.set_waiting(id, PendingMemberRequest::No);
             replies.extend(token.map(|token| (token, self.synced(id))));
         }
         let ticket = self.store(cx, replies);
         for id in &syncing {
-            self.members.set_waiting(id, AwaitedEvent::Write(ticket));
+            self.members
+                .set_waiting(id, PendingMemberRequest::Write(ticket));
         }
     }
 
     /// Restarts the rebalance after the leader missed the deadline, and removes the dynamic members that have not
     /// synced.
     pub(super) fn give_up_waiting_for_leader(&mut self, cx: &mut Context<'_>) {
-        let missing = self
-            .members
-            .ids_where(|member| member.waiting == AwaitedEvent::No && member.instance.is_none());
+        let missing = self.members.ids_where(|member| {
+            member.waiting == PendingMemberRequest::No && member.instance.is_none()
+        });
         missing.iter().for_each(|id| self.remove(cx, id));
         self.rebalance(cx);
     }

@@ -32,7 +32,7 @@ const SEARCH_AFTER: Duration = ID_WINDOW.saturating_sub(Duration::from_secs(60))
 
 /// One copy of a message with an id.
 #[derive(Debug, Clone, Copy)]
-pub struct MessageCopy {
+pub struct DuplicateCandidate {
     message: Fingerprint,
     spot: CopyLocation,
     accepted: Timestamp,
@@ -40,7 +40,7 @@ pub struct MessageCopy {
     timestamp: Timestamp,
 }
 
-impl MessageCopy {
+impl DuplicateCandidate {
     /// Returns `None` unless the batch has a message id.
     pub fn of(log: PartitionIndex, batch: &Batch) -> Option<Self> {
         let header = batch.header();
@@ -93,7 +93,12 @@ impl GossipTopic {
     }
 
     /// Pairs a copy with the batch at `spot`, if that is the same message. May block.
-    pub fn pair_with_stored(&self, store: &dyn Store, copy: &MessageCopy, spot: CopyLocation) {
+    pub fn pair_with_stored(
+        &self,
+        store: &dyn Store,
+        copy: &DuplicateCandidate,
+        spot: CopyLocation,
+    ) {
         let (log, offset) = spot;
         if let Some(other) = self.read_copy(store, log, offset) {
             self.pair_messages(copy, &other);
@@ -101,7 +106,7 @@ impl GossipTopic {
     }
 
     /// Searches the other logs for copies of the messages of one log, and pairs them. May block.
-    pub fn search_and_pair(&self, store: &dyn Store, copies: &[MessageCopy]) {
+    pub fn search_and_pair(&self, store: &dyn Store, copies: &[DuplicateCandidate]) {
         let times = copies.iter().map(|it| it.timestamp);
         let Some(first) = copies.first() else {
             return;
@@ -114,7 +119,7 @@ impl GossipTopic {
         };
         let others = self.other_logs_with_ids(first.spot.0);
 
-        let mut wanted = SortedMap::<Fingerprint, Vec<&MessageCopy>>::new();
+        let mut wanted = SortedMap::<Fingerprint, Vec<&DuplicateCandidate>>::new();
         for copy in copies {
             wanted.entry(copy.message).or_default().push(copy);
         }
@@ -123,7 +128,7 @@ impl GossipTopic {
         for period in periods_around(earliest..latest) {
             for log in &others {
                 for batch in batches_in(store, log.id, period.clone()) {
-                    if let Some(found) = MessageCopy::of(log.id.index, &batch) {
+                    if let Some(found) = DuplicateCandidate::of(log.id.index, &batch) {
                         let same = wanted.get(&found.message).into_iter().flatten();
                         same.for_each(|copy| self.pair_messages(copy, &found));
                     }
@@ -160,12 +165,12 @@ impl GossipTopic {
         store: &dyn Store,
         log: PartitionIndex,
         offset: Offset,
-    ) -> Option<MessageCopy> {
+    ) -> Option<DuplicateCandidate> {
         let batch = batch_at(store, self.partition_id(log), offset).ok()??;
-        MessageCopy::of(log, &batch)
+        DuplicateCandidate::of(log, &batch)
     }
 
-    fn pair_messages(&self, a: &MessageCopy, b: &MessageCopy) {
+    fn pair_messages(&self, a: &DuplicateCandidate, b: &DuplicateCandidate) {
         if let Some(pair) = a.pair_with(b) {
             self.gossip.duplicates.pair(pair);
         }
@@ -210,8 +215,8 @@ mod tests {
         Timestamp::from_millis(seconds * 1000).unwrap()
     }
 
-    fn copy(log: u32, accepted_s: i64) -> MessageCopy {
-        MessageCopy {
+    fn copy(log: u32, accepted_s: i64) -> DuplicateCandidate {
+        DuplicateCandidate {
             message: Fingerprint::from_bytes([7; 16]),
             spot: (PartitionIndex(log), offset(0)),
             accepted: time(accepted_s),

@@ -31,7 +31,7 @@ pub(super) struct Login {
     pub(super) will: Option<Will>,
 }
 
-struct Door {
+struct SimMqttConnection {
     life: ProcessHandle,
     connection: MqttConnection,
     from_client: UnboundedReceiver<InboundPacket>,
@@ -90,7 +90,7 @@ impl Socket {
                 to_node,
                 from_node,
             });
-            let door = Door {
+            let door = SimMqttConnection {
                 life,
                 connection,
                 from_client,
@@ -114,7 +114,7 @@ impl Socket {
     }
 }
 
-impl Door {
+impl SimMqttConnection {
     async fn serve(mut self) {
         while poll_fn(|cx| self.pump(cx)).await && self.life.wait_while_paused().await {}
         drop(self.to_client);
