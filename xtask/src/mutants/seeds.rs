@@ -48,5 +48,5 @@ pub(super) const KNOWN: &[(&str, &str)] = &[
     ("last-attempt-drops-the-message", "queues --seed 6 --seeds 1"),
     ("emptied-node-leaves-its-old-messages-to-others", "gossip --seed 15 --seeds 1"),
     ("queue-skips-the-copy-that-it-reaches-last", "retries --seed 2 --seeds 1"),
-    ("truncated-for-an-earlier-leader", "rare-faults --seed 26 --seeds 1"),
+    ("truncated-for-an-earlier-leader", "rare-faults --seed 126 --seeds 1"),
 ];
