@@ -40,12 +40,12 @@ impl Groups {
         if let Some(queue) = coordinator.queues.get(&group) {
             return self.queues.delete_group(coordinator, &queue).await;
         }
-        let ledger = coordinator.deliveries.of(&group);
-        let exclusive = ledger.commits.write().await;
+        let handover = coordinator.handovers.of(&group);
+        let exclusive = handover.commits.write().await;
         let deleted = coordinator.call(Request::DeleteGroup(group.clone())).await;
         let deleted = deleted.ok_or_else(stopping)?;
         deleted.map_err(|error| refused(&error, group.as_str(), ""))?;
-        ledger.clear();
+        handover.clear();
         drop(exclusive);
         self.progress.forget(&group);
         Box::pin(self.exchange.publish()).await;

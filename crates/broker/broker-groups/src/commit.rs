@@ -148,13 +148,13 @@ impl Groups {
         positions: Positions,
     ) -> Result<(), GroupError> {
         let gossiped = self.in_gossip_topics(&positions);
-        let ledger = coordinator.deliveries.of(group);
-        let exclusive = ledger.commits.write().await;
+        let handover = coordinator.handovers.of(group);
+        let exclusive = handover.commits.write().await;
         let committed = coordinator
             .commit(Request::Commit, group, None, positions)
             .await;
         committed.map_err(|error| refused(&error, group.as_str(), ""))?;
-        ledger.clear();
+        handover.clear();
         drop(exclusive);
         if !gossiped.is_empty() {
             self.progress.set(group, &gossiped);

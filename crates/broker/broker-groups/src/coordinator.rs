@@ -42,7 +42,7 @@ pub struct Coordinator {
     pub(super) queues: QueueTable,
     pub(super) slots: ConsumerSlots,
     /// The records that consumers have received and not committed.
-    pub(super) deliveries: HandoverStates,
+    pub(super) handovers: HandoverStates,
     pub(super) duplicate_names: DuplicateNameDetector,
     pub(super) node: Arc<Node>,
     pub(super) log: Arc<Log>,
@@ -120,7 +120,7 @@ impl Coordinator {
             }),
             queues,
             slots: ConsumerSlots::default(),
-            deliveries: HandoverStates::default(),
+            handovers: HandoverStates::default(),
             duplicate_names: DuplicateNameDetector::default(),
             node,
             log,
@@ -189,12 +189,12 @@ impl Coordinator {
 
     pub(crate) fn forget_silent(&self) {
         let catalog = self.node.catalog();
-        self.deliveries
+        self.handovers
             .prune(self.log.clock.now(), |topic| catalog.is_deleted(topic));
-        // Keep a silent consumer while it has delivery state. `evict_ended_sessions` removes the two together, so no
-        // delivery state outlives its consumer.
+        // Keep a silent consumer while it has handover state. `evict_ended_sessions` removes the two together, so no
+        // such state outlives its consumer.
         self.slots
-            .forget_silent(self.node.now(), |slot| self.deliveries.knows(slot));
+            .forget_silent(self.node.now(), |slot| self.handovers.knows(slot));
         self.slots.request_eviction();
         self.evict_ended_sessions();
         self.duplicate_names.forget();

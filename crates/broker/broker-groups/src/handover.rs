@@ -1,7 +1,6 @@
 //! Connects polls to the [`DeliveryTracker`] of their group, so that a partition has one reader at a time.
 //!
-//! A group's *ledger* is its [`HandoverState`], which tracks the records that consumers have received and not
-//! committed.
+//! A group's [`HandoverState`] tracks the records that consumers have received and not committed.
 
 use std::cell::OnceCell;
 use std::collections::HashSet;
@@ -75,21 +74,21 @@ impl HandoverStates {
     /// Forgets a consumer, which then can no longer commit late. Also forgets its group if it was the group's last
     /// consumer.
     pub(super) fn forget(&self, slot: &ConsumerSlot) {
-        let mut deliveries = self.0.lock();
-        let is_unused = deliveries.get(&slot.group).is_some_and(|ledger| {
-            let mut deliveries = ledger.deliveries.lock();
+        let mut handovers = self.0.lock();
+        let is_unused = handovers.get(&slot.group).is_some_and(|handover| {
+            let mut deliveries = handover.deliveries.lock();
             deliveries.leave(&slot.consumer);
-            deliveries.is_empty() && Arc::strong_count(ledger) == 1
+            deliveries.is_empty() && Arc::strong_count(handover) == 1
         });
         if is_unused {
-            deliveries.remove(&slot.group);
+            handovers.remove(&slot.group);
         }
     }
 
     /// Forgets inactive consumers, deleted topics, and groups without consumers.
     pub(super) fn prune(&self, now: Instant, is_deleted: impl Fn(TopicId) -> bool) {
-        self.0.lock().retain(|_, ledger| {
-            ledger.deliveries.lock().prune(now, &is_deleted) || Arc::strong_count(ledger) > 1
+        self.0.lock().retain(|_, handover| {
+            handover.deliveries.lock().prune(now, &is_deleted) || Arc::strong_count(handover) > 1
         });
     }
 }
@@ -108,8 +107,8 @@ impl Coordinator {
         slot: &ConsumerSlot,
         change: impl FnOnce(&mut DeliveryTracker, Instant) -> T,
     ) -> T {
-        let ledger = self.deliveries.of(&slot.group);
-        let mut deliveries = ledger.deliveries.lock();
+        let handover = self.handovers.of(&slot.group);
+        let mut deliveries = handover.deliveries.lock();
         let result = change(&mut deliveries, self.log.clock.now());
         if deliveries.take_released() {
             slot.changed.notify_waiters();
@@ -120,16 +119,16 @@ impl Coordinator {
     /// Marks the records that a transaction has committed as no longer held by their consumers. The caller wakes the
     /// group's polls.
     pub(super) fn finish_deliveries(&self, group: &GroupName, positions: &[(PartitionId, Offset)]) {
-        let ledger = self.deliveries.of(group);
-        ledger
+        let handover = self.handovers.of(group);
+        handover
             .deliveries
             .lock()
             .committed_for_readers(self.log.clock.now(), positions);
     }
 
     pub(super) fn stalls(&self, group: &GroupName, age_min: Duration) -> Vec<PartitionStall> {
-        let ledger = self.deliveries.of(group);
-        ledger
+        let handover = self.handovers.of(group);
+        handover
             .deliveries
             .lock()
             .stalls(self.log.clock.now(), age_min)
@@ -142,8 +141,8 @@ impl Coordinator {
     ) -> DeliveryAllowance {
         // Create the group's delivery state if necessary. Holding a clone keeps `prune` from removing it before it has
         // its first consumer.
-        let _ledger = Arc::clone(
-            self.deliveries
+        let _handover = Arc::clone(
+            self.handovers
                 .0
                 .lock()
                 .entry(slot.group.clone())
@@ -176,8 +175,8 @@ impl Coordinator {
             group,
             members: OnceCell::new(),
         };
-        let ledger = self.deliveries.of(group);
-        let mut deliveries = ledger.deliveries.lock();
+        let handover = self.handovers.of(group);
+        let mut deliveries = handover.deliveries.lock();
         deliveries.hand_over(self.log.clock.now(), partitions, to, &view)
     }
 

@@ -63,7 +63,7 @@ impl Coordinator {
     pub(super) fn evict_ended_sessions(&self) {
         let kept = self.node.budget.groups.capacity() / BYTES_PER_ENDED_SESSION;
         for ended in self.slots.evict(self.node.now(), kept) {
-            self.deliveries.forget(&ended);
+            self.handovers.forget(&ended);
         }
     }
 

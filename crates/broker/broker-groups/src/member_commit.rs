@@ -75,8 +75,8 @@ impl Groups {
         may_rewind: bool,
     ) -> Result<bool, GroupError> {
         let _turn = slot.committing.lock().await;
-        let ledger = coordinator.deliveries.of(&slot.group);
-        let _shared = ledger.commits.read().await;
+        let handover = coordinator.handovers.of(&slot.group);
+        let _shared = handover.commits.read().await;
 
         let commit = async |membership: &Membership, may_rewind: bool| {
             let is_owned =
@@ -116,8 +116,8 @@ impl Groups {
         slot: &ConsumerSlot,
         positions: &Positions,
     ) -> Result<Option<bool>, GroupError> {
-        let ledger = coordinator.deliveries.of(&slot.group);
-        let _exclusive = ledger.commits.write().await;
+        let handover = coordinator.handovers.of(&slot.group);
+        let _exclusive = handover.commits.write().await;
         if !coordinator.with_deliveries(slot, |it, _| it.is_known(&slot.consumer)) {
             return Ok(None);
         }

@@ -116,8 +116,8 @@ impl Groups {
         let mut moved = positions_of(&topic, cursor);
         moved.retain(|(id, to)| start(id) < *to);
 
-        let ledger = coordinator.deliveries.of(&group);
-        let exclusive = ledger.commits.write().await;
+        let handover = coordinator.handovers.of(&group);
+        let exclusive = handover.commits.write().await;
         let own = coordinator.with_machine(|it| it.staged(&group, transaction));
         let unstable = coordinator.unstable_partitions(&group);
         let stored = coordinator.commits(&group, Some(moved.iter().map(|(id, _)| *id).collect()));

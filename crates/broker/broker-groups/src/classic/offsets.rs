@@ -49,12 +49,12 @@ impl Groups {
 
         // A commit without a member is a reset. No other commit may run at the same time, and afterwards consumers can
         // no longer commit the records that they received before it.
-        let ledger = coordinator.deliveries.of(group);
+        let handover = coordinator.handovers.of(group);
         let is_reset = fence.is_none();
         let _lock = if is_reset {
-            (Some(ledger.commits.write().await), None)
+            (Some(handover.commits.write().await), None)
         } else {
-            (None, Some(ledger.commits.read().await))
+            (None, Some(handover.commits.read().await))
         };
 
         let positions = plan.commits.iter().map(|(id, it)| (*id, it.offset));
@@ -66,7 +66,7 @@ impl Groups {
         gossiped.retain(|(id, _)| !refused.contains_key(id));
         self.progress.set(group, &gossiped);
         if is_reset {
-            ledger.clear();
+            handover.clear();
         }
 
         plan.note_refused(&refused);
@@ -148,8 +148,8 @@ impl Groups {
         partitions: PartitionSet,
     ) -> Result<Failures, ClassicGroupError> {
         self.refresh_unless_known(&partitions).await?;
-        let ledger = coordinator.deliveries.of(group);
-        let _exclusive = ledger.commits.write().await;
+        let handover = coordinator.handovers.of(group);
+        let _exclusive = handover.commits.write().await;
 
         let described = coordinator.description(group)?;
         let is_empty = described.members.is_empty();
@@ -184,7 +184,7 @@ impl Groups {
 
         self.amend(coordinator, group, changes).await?;
         if is_empty {
-            ledger.clear();
+            handover.clear();
         }
         Ok(failures)
     }

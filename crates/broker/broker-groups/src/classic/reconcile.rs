@@ -101,7 +101,7 @@ impl Coordinator {
     /// Returns `None` if the group has no members that read through the coordinator.
     fn hand_over_pending(&self, heartbeat: &ReconcileRequest) -> Option<SortedSet<PartitionId>> {
         let group = &heartbeat.group;
-        if !self.deliveries.has(group) {
+        if !self.handovers.has(group) {
             return None;
         }
         let Some(member) = &heartbeat.member else {
