@@ -43,7 +43,7 @@ pub(super) const KNOWN: &[(&str, &str)] = &[
     ("aborted-ranges-are-not-restored", "transactions --seed 1 --seeds 1"),
     ("markers-precede-the-decision", "transactions --seed 7 --seeds 1"),
     ("a-guard-leaves-out-the-rules", "access --seed 5 --seeds 1"),
-    ("resent-batch-loses-its-producer-id", "rare-faults --seed 58 --seeds 1"),
+    ("resent-batch-loses-its-producer-id", "rare-faults --seed 42 --seeds 1"),
     ("follower-learns-uncommitted-batches", "rare-faults --seed 26 --seeds 1"),
     ("last-attempt-drops-the-message", "queues --seed 6 --seeds 1"),
     ("emptied-node-leaves-its-old-messages-to-others", "gossip --seed 15 --seeds 1"),
