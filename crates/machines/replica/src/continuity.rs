@@ -83,7 +83,7 @@ impl Continuity {
         match directory {
             DirectoryState::Current => {}
             DirectoryState::Unconfirmed => {
-                self.unconfirmed = Some(SuspectedRollback { at: now, epoch })
+                self.unconfirmed = Some(SuspectedRollback { at: now, epoch });
             }
             DirectoryState::Outdated => self.outdated = Some(SuspectedRollback { at: now, epoch }),
         }
