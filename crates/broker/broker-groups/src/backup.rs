@@ -30,7 +30,7 @@ impl Groups {
         let coordinator = self.local_coordinator(index).await?;
         let catalog = self.node.catalog();
 
-        // A group that was created at a fallback coordinator appears only in the gossiped progress.
+        // A group that was created at a fallback coordinator appears only in the gossiped progress, until it is adopted.
         let mut names = SortedSet::from_iter(self.progress.names());
         names.retain(|name| GROUPS.partition_of(&catalog, name.as_str().as_bytes()) == Some(index));
         names.extend(coordinator.names());

@@ -4,7 +4,8 @@
 //! coordinator. The coordinator restores its groups from that partition, and persists their state there.
 //!
 //! If the coordinator is unreachable, groups that read gossip topics use a fallback coordinator (`fallback.rs`). They
-//! share their progress through the gossip topic `__progress` (`progress.rs`).
+//! share their progress through the gossip topic `__progress` (`progress.rs`). The regular coordinator later adopts the
+//! groups that began there (`adoption.rs`).
 //!
 //! # Polls
 //! A *consumer* is a member that gets its records by polling the coordinator.
@@ -26,6 +27,7 @@
 
 mod activity;
 mod admin;
+mod adoption;
 mod backlog;
 mod backup;
 mod blocked;

@@ -27,7 +27,7 @@ use broker_topics::Topics;
 use broker_topics::internal::{PROGRESS_ID, SUBSCRIPTIONS_ID};
 use catalog::{Command, EdgeRights};
 use groups::GroupName;
-use model::{Mode, NodeId, Offset, PartitionId, PartitionIndex, Record, Slot};
+use model::{Mode, NodeId, Offset, PartitionId, PartitionIndex, Record, Slot, Timestamp};
 use parking_lot::Mutex;
 use sorted::{SortedMap, SortedSet};
 use tokio::sync::Notify;
@@ -70,6 +70,8 @@ pub(crate) struct Progress {
     groups: Mutex<SortedMap<GroupName, GroupOffsets>>,
     queues: Mutex<SortedMap<GroupName, EncodedQueueDefinition>>,
     ranges: Mutex<SortedMap<GroupName, Vec<FinishedRange>>>,
+    /// The time of each group's newest offsets in `__progress`.
+    written: Mutex<SortedMap<GroupName, Timestamp>>,
     /// Groups with local changes that are not written to `__progress` yet.
     unwritten: Mutex<SortedSet<GroupName>>,
     /// The next offset to read in each log of `__progress`.
@@ -120,6 +122,23 @@ impl Progress {
     pub(super) fn names(&self) -> Vec<GroupName> {
         let groups = Vec::from_iter(self.groups.lock().keys().cloned());
         [groups, Vec::from_iter(self.queues.lock().keys().cloned())].concat()
+    }
+
+    /// Returns the queues that have not been deleted, and the groups that have shared offsets since `oldest`.
+    pub(super) fn live_groups(&self, oldest: Timestamp) -> SortedSet<GroupName> {
+        let mut written = self.written.lock();
+        let groups = self.groups.lock();
+        let has_offsets = |logs: &GroupOffsets| logs.values().any(|it| it.offset.is_some());
+        written.retain(|name, at| *at >= oldest && groups.get(name).is_some_and(has_offsets));
+        drop(groups);
+
+        let mut live = SortedSet::from_iter(written.keys().cloned());
+        drop(written);
+
+        let queues = self.queues.lock();
+        let defined = queues.iter().filter(|(_, it)| !it.is_deleted());
+        live.extend(defined.map(|(name, _)| name.clone()));
+        live
     }
 
     pub(super) fn advance(&self, group: &GroupName, positions: &Positions) {
@@ -228,7 +247,7 @@ impl Progress {
 
             let mut groups = self.groups.lock();
             let name_growth = usize::from(!groups.contains_key(&group)) * name_bytes(&group);
-            let offsets = groups.entry(group).or_default();
+            let offsets = groups.entry(group.clone()).or_default();
             let before = offsets.len();
             for (partition, progress) in logs {
                 let stored = offsets.entry(partition).or_default();
@@ -236,6 +255,11 @@ impl Progress {
             }
             let growth = name_growth + (offsets.len() - before) * OFFSET_BYTES;
             self.bytes.fetch_add(growth, Ordering::Relaxed);
+            drop(groups);
+
+            let mut written = self.written.lock();
+            let newest = written.entry(group).or_default();
+            *newest = batch.header().max_timestamp.max(*newest);
         }
     }
 }

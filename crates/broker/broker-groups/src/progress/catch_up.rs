@@ -67,6 +67,12 @@ impl ProgressExchange {
         true
     }
 
+    /// Pulls the progress of the nodes that have returned. Returns true if it then has that of all reachable nodes.
+    pub(crate) async fn catch_up(&self) -> bool {
+        self.pull_from_returned_nodes().await;
+        self.returned().is_empty()
+    }
+
     /// Returns the reachable nodes whose progress has not been pulled since they were last down.
     fn returned(&self) -> Vec<NodeId> {
         let others = self.node.others().into_iter();

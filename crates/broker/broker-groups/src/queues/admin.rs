@@ -69,15 +69,18 @@ impl QueueService {
     ) -> Result<Arc<QueueHost>, GroupError> {
         let group = new_name(&take.group)?;
         let shared = self.progress.queue(&group);
+        if shared.as_ref().is_some_and(|it| it.0 != take.topic) {
+            return Err(QueueError::WrongTopic.into());
+        }
+        if !coordinator.queues.is_fallback()
+            && let Some(host) = self.adopt_from_fallback(coordinator, &group).await?
+        {
+            return Ok(host);
+        }
+
         let (settings, start) = match (shared, self.topics.gossip_by_name(&take.topic)) {
-            (Some((topic, _)), _) if topic != take.topic => {
-                return Err(QueueError::WrongTopic.into());
-            }
-            (Some((_, settings)), Some(topic)) if coordinator.queues.is_fallback() => {
-                (settings, self.start_at_fallback(&group, topic.id))
-            }
             (Some((_, settings)), Some(topic)) => {
-                (settings, self.start_after_fallback(&group, topic.id))
+                (settings, self.start_at_fallback(&group, topic.id))
             }
             _ => {
                 if coordinator.queues.is_fallback() {

@@ -5,6 +5,9 @@
 //! at the marks, and the regular coordinator skips to the marks when the network heals. The ranges of finished messages
 //! after the marks are shared too. Otherwise one long-running job would make another coordinator repeat all later ones.
 
+use std::sync::Arc;
+
+use broker_api::error::GroupError;
 use broker_api::is_unresolved;
 use groups::GroupName;
 use model::{Offset, PartitionId, TopicId, TopicName};
@@ -14,10 +17,13 @@ use wire::Cursor;
 
 use super::host::HostState;
 use super::{QueueHost, QueueService};
+use crate::coordinator::Coordinator;
 
 type Marks = SortedMap<PartitionId, Offset>;
 
 const VERSION: u8 = 2;
+/// The length of the version and the revision.
+const HEADER_BYTES: usize = 9;
 const FALLBACK_BIT: u64 = 1;
 
 /// The encoded definition of a queue. In a conflict, the greater value wins.
@@ -29,15 +35,19 @@ pub(crate) struct EncodedQueueDefinition(Vec<u8>);
 
 impl EncodedQueueDefinition {
     pub(crate) fn parse(bytes: &[u8]) -> Option<Self> {
-        (bytes.len() >= 9 && bytes.starts_with(&[VERSION])).then(|| Self(bytes.to_vec()))
+        (bytes.len() >= HEADER_BYTES && bytes.starts_with(&[VERSION])).then(|| Self(bytes.to_vec()))
     }
 
     pub(crate) fn bytes(&self) -> &[u8] {
         &self.0
     }
 
+    pub(crate) const fn is_deleted(&self) -> bool {
+        self.0.len() <= HEADER_BYTES
+    }
+
     pub(crate) fn definition(&self) -> Option<(TopicName, Settings)> {
-        let (length, rest) = self.0.get(9..)?.split_first()?;
+        let (length, rest) = self.0.get(HEADER_BYTES..)?.split_first()?;
         let (name, settings) = rest.split_at_checked((*length).into())?;
         let topic = str::from_utf8(name).ok()?.parse().ok()?;
         Some((topic, Settings::decode(settings).ok()?))
@@ -68,6 +78,27 @@ pub(crate) fn is_fallback_lease(text: &str) -> bool {
 }
 
 impl QueueService {
+    /// Creates a queue that has so far run only on fallback coordinators. Returns `None` if the gossiped progress has
+    /// no queue of this name, or if its topic does not exist.
+    pub(crate) async fn adopt_from_fallback(
+        &self,
+        coordinator: &Coordinator,
+        name: &GroupName,
+    ) -> Result<Option<Arc<QueueHost>>, GroupError> {
+        let Some((topic, settings)) = self.progress.queue(name) else {
+            return Ok(None);
+        };
+        let Some(found) = self.topics.by_name(&topic) else {
+            return Ok(None);
+        };
+
+        let start = self.start_after_fallback(name, found.id);
+        let added = self.add_queue(coordinator, name.clone(), settings, None);
+        let host = added.await?;
+        host.bind(topic, start).await?;
+        Ok(Some(host))
+    }
+
     /// Returns the cursor at which a fallback coordinator starts an existing queue. The regular coordinator remains
     /// responsible for any predecessors of the topic that lie before this cursor.
     pub(super) fn start_at_fallback(&self, name: &GroupName, topic: TopicId) -> Cursor {

@@ -153,20 +153,14 @@ impl QueueService {
             return Ok(host);
         }
         let group = new_name(group)?;
-        let shared = self.progress.queue(&group);
-        let Some((topic, settings)) = shared
-            .and_then(|(name, settings)| Some((self.topics.gossip_by_name(&name)?, settings)))
-        else {
-            self.require_version(VERSION_OF_SHARE_GROUPS).await?;
-            let ShareSettings { queue, sharing } = ShareSettings::default();
-            return self
-                .add_queue(coordinator, group, queue, Some(sharing))
-                .await;
-        };
+        if let Some(host) = self.adopt_from_fallback(coordinator, &group).await? {
+            return Ok(host);
+        }
 
-        let start = self.start_after_fallback(&group, topic.id);
-        let host = self.add_queue(coordinator, group, settings, None).await?;
-        host.bind(topic.name.clone(), start).await.map(|()| host)
+        self.require_version(VERSION_OF_SHARE_GROUPS).await?;
+        let ShareSettings { queue, sharing } = ShareSettings::default();
+        self.add_queue(coordinator, group, queue, Some(sharing))
+            .await
     }
 
     /// Returns a share group's queue for a topic. A new queue begins at `start` if that is given, and otherwise at the

@@ -1,13 +1,14 @@
 //! A group that reads a gossip topic, with members on both sides of a network partition.
 
-use model::{NodeId, Offset, PartitionId, PartitionIndex, TopicId};
+use broker::BrokerOptions;
+use model::{Mode, NodeId, Offset, PartitionId, PartitionIndex, TopicId};
 use seglog::{Reader as _, Store as _};
 use sorted::SortedMap;
-use test_broker::{Retry, eventually};
+use test_broker::{Retry, eventually, until};
 
 use super::*;
-use crate::cluster::ClusterNode;
-use crate::fixtures::numbered_texts;
+use crate::cluster::{ClusterNode, until_applied};
+use crate::fixtures::{numbered_texts, topic_in_mode};
 
 /// A consumer that commits each response with its next poll.
 struct Member<'a> {
@@ -155,4 +156,52 @@ async fn the_first_commits_of_a_cluster_survive_a_restart_without_a_majority() {
     let mut seen = SortedMap::new();
     read_until(&mut [Member::new(&node, &name, "one")], &mut seen, 1).await;
     assert_eq!(Vec::from_iter(seen.keys()), ["b"]);
+}
+
+/// Lets the last node read one message as the group `g` while it is cut off, and then heals the network.
+async fn begin_while_cut_off(hub: &Hub, nodes: &[ClusterNode], name: &TopicName) {
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    let alone = nodes.last().unwrap();
+    hub.part([alone.id]);
+    hub.move_to_minority(alone.id);
+    alone.send_texts(name, &["a"]).await;
+    let mut members = [Member::new(alone, name, "one")];
+    read_until(&mut members, &mut SortedMap::new(), 1).await;
+
+    hub.part([]);
+    hub.return_to_majority(alone.id);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_that_began_while_cut_off_can_be_listed_and_deleted() {
+    let (hub, nodes, name) = Hub::with_gossip_topic(3, 3).await;
+    begin_while_cut_off(&hub, &nodes, &name).await;
+
+    let described = until(async || nodes[0].group("g").await, Result::is_ok).await;
+    assert_eq!(described.unwrap().commits.len(), 1);
+    assert_eq!(nodes[0].groups().await.groups.len(), 1);
+
+    nodes[0].delete_group("g").await.unwrap();
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    assert_eq!(nodes[0].groups().await.groups.len(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_adopted_group_stays_expired() {
+    let retention = Duration::from_secs(60);
+    let options = BrokerOptions {
+        commit_retention: retention,
+        ..test_broker::options()
+    };
+    let (hub, nodes) = Hub::with_options(3, options).await;
+    let new = topic_in_mode("news", Mode::Gossip, Some(3));
+    let name = nodes[0].create(new).await.name;
+    until_applied(&nodes).await;
+    begin_while_cut_off(&hub, &nodes, &name).await;
+    until(async || nodes[0].group("g").await, Result::is_ok)
+        .await
+        .unwrap();
+
+    tokio::time::sleep(retention + Duration::from_secs(10)).await;
+    assert_eq!(nodes[0].groups().await.groups.len(), 0);
 }

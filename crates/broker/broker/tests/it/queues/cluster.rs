@@ -233,8 +233,9 @@ async fn a_queue_that_began_at_a_fallback_coordinator_delivers_the_past_of_its_t
     cluster.hub.part([]);
     cluster.hub.return_to_majority(id);
 
-    // The regular coordinator learns of the queue before its first take.
+    // The regular coordinator adopts the queue before its first take.
     tokio::time::sleep(Duration::from_secs(10)).await;
+    assert!(alone.group("new").await.unwrap().queue.is_some());
     for expected in ["a1", "b1"] {
         let taken = alone.take(take.clone()).await.unwrap();
         assert_eq!(text(&taken.records[0]), expected);

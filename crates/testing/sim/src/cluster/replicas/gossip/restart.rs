@@ -7,16 +7,23 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use broker::ReadStart;
+use model::OFFSETS_PER_EPOCH;
 use simcluster::{Machine, NetworkFault};
+use sorted::SortedSet;
 
-use super::super::check::G5;
+use super::super::check::{G5, HARNESS};
 use super::super::publishers::Topic;
+use super::super::readers::poll_of;
 use super::super::world::World;
 use super::SETTLE_TIME;
-use crate::check::Violation;
+use crate::check::{Violation, ensure};
 
 const ORIGIN: Machine = 0;
-const CLOCK_ERROR_MS: i64 = -3_600_000;
+/// The topic's age at the first restart. It exceeds the clock's error, so that the second boot is dated after the
+/// topic's creation.
+const TOPIC_AGE: Duration = Duration::from_secs(30);
+const CLOCK_ERROR_MS: i64 = -20_000;
 const ATTEMPTS: usize = 200;
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -24,6 +31,7 @@ pub(super) async fn live(world: &World) -> Result<(), Violation> {
     let topic = world.start_gossip_cluster().await?;
     publish(world, &topic).await?;
     world.converge().await?;
+    world.pass(TOPIC_AGE).await?;
 
     world.lock().cluster.links.isolate(ORIGIN);
     publish(world, &topic).await?;
@@ -47,7 +55,23 @@ pub(super) async fn live(world: &World) -> Result<(), Violation> {
     publish(world, &topic).await?;
     world.heal();
     world.converge().await?;
-    world.read_everywhere(&topic).await
+    world.read_everywhere(&topic).await?;
+
+    let epochs = count_epochs(world, &topic).await?;
+    ensure(epochs == 3, HARNESS, || {
+        format!("the log has {epochs} epochs, but each of the two restarts should begin one")
+    })
+}
+
+async fn count_epochs(world: &World, topic: &Topic) -> Result<usize, Violation> {
+    let serving = world.broker_on(ORIGIN);
+    let (_, broker) = serving.ok_or_else(|| Violation::new(HARNESS, "the origin is down"))?;
+    let poll = poll_of(&topic.name, ReadStart::Earliest, 1_000, Duration::ZERO);
+    let polled = broker.poll(poll).await;
+    let polled = polled.map_err(|error| Violation::new(HARNESS, error))?;
+
+    let offsets = polled.records.iter().map(|it| it.offset.get());
+    Ok(SortedSet::from_iter(offsets.map(|it| it / OFFSETS_PER_EPOCH)).len())
 }
 
 fn restart_with_earlier_clock(world: &World) {
