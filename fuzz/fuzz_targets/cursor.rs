@@ -16,6 +16,9 @@ fuzz_target!(|input: &[u8]| {
 });
 
 fn read(text: &str) {
+    if let Ok(condition) = text.parse::<wire::Condition>() {
+        assert_eq!(condition.to_string(), text);
+    }
     if let Ok(cursor) = text.parse::<BrowseCursor>() {
         assert_eq!(cursor.encode().parse(), Ok(cursor));
     }

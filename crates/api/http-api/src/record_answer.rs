@@ -7,6 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use model::{Delivered, Header, PartitionIndex, Record, Timestamp};
+use wire::KeyVersion;
 
 use crate::{Base64, Encoding, HeaderValue, Headers, RecordAnswer, ScheduledMessageAnswer};
 
@@ -28,6 +29,7 @@ pub fn record_answer(delivered: &Delivered) -> RecordAnswer<'_> {
         headers: headers_answer(&record.headers),
         key_encoding,
         message_encoding,
+        version: KeyVersion::of(delivered).map(|it| it.to_string().into()),
     }
 }
 

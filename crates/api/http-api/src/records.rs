@@ -74,6 +74,10 @@ pub struct PublishRequest {
     /// Delivers the message at this time, instead of `delay_ms`: milliseconds since 1970, or an RFC 3339 time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deliver_at: Option<DeliverAt>,
+    /// Publishes only if the key's newest message has this `version`, or with `absent` or `present` only if the key has no
+    /// value or has one. Otherwise the status is 412.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub if_version: Option<String>,
     /// The encoding of `message`. `base64` uses the standard alphabet, with padding.
     #[serde(default, skip_serializing_if = "Encoding::is_utf8")]
     pub message_encoding: Encoding,
@@ -149,6 +153,9 @@ pub struct Receipt {
     /// True if this was a retry of a message or batch that is already stored.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub duplicate: bool,
+    /// The opaque version of a message with a key, for a conditional publish. Omitted for a batch or a transaction.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
 }
 
 /// The response to `POST /producers`: the identity of an idempotent producer.
@@ -216,6 +223,9 @@ pub struct BulkReceipt {
     /// The offsets of the messages in each partition.
     #[serde(deserialize_with = "list::<AllPartitions, _, _>")]
     pub partitions: Vec<PartitionReceipt>,
+    /// The version of the last message. Present only if the request has a condition.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
 }
 
 /// One partition's share of a [`BulkReceipt`]. The offset range may include other publishers' messages.
@@ -254,6 +264,9 @@ pub struct RecordAnswer<'a> {
     /// The encoding of `message`. `base64` uses the standard alphabet, with padding.
     #[serde(default, skip_serializing_if = "Encoding::is_utf8")]
     pub message_encoding: Encoding,
+    /// The opaque version of a message with a key, for a conditional publish.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<Cow<'a, str>>,
 }
 
 /// A range of offsets, `from..to`, that can no longer be read. Each gap is reported once.
@@ -348,6 +361,10 @@ pub struct BatchesPart {
 pub struct LastAnswer<'a> {
     #[cfg_attr(feature = "schema", schemars(transform = crate::schema::topic_name))]
     pub topic: String,
+    /// The partitions that may have a newer message. If it is omitted, `record` is current: no newer message was
+    /// acknowledged before the request began.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unavailable: Vec<UnavailableAnswer>,
     /// The newest message. Null if the topic is empty, or has no message with the requested key.
     pub record: Option<RecordAnswer<'a>>,
 }

@@ -2,7 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A partition that could not be read or counted. Its records are not lost, and are delivered once it is back.
+/// A partition that could not be read or counted, or whose newest records may be missing. Its records are not lost,
+/// and are delivered later.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "schema", schemars(rename = "Unavailable"))]

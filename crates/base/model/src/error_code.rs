@@ -62,6 +62,7 @@ error_codes! {
     ClusterUnavailable = "cluster_unavailable": Transient,
     CommitConflict = "commit_conflict": Conflict,
     CommitFailed = "commit_failed": Transient,
+    ConditionFailed = "condition_failed": Conflict,
     CoordinatorUnavailable = "coordinator_unavailable": Transient,
     CrossOrigin = "cross_origin": Denied,
     Damaged = "damaged": Internal,

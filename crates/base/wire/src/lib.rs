@@ -12,6 +12,7 @@ extern crate alloc;
 
 pub mod batch;
 pub mod codec;
+mod condition;
 pub mod cursor;
 mod epoch;
 mod gap;
@@ -27,6 +28,7 @@ mod varint;
 mod version;
 
 pub use batch::{Batch, BatchBuilder, BatchError, BatchHeader, Compression};
+pub use condition::{Condition, InvalidCondition, KeyVersion, ValueDigest};
 pub use cursor::{Cursor, CursorError};
 pub use epoch::EpochStart;
 pub use gap::CompactedRange;

@@ -213,6 +213,12 @@ pub enum PublishError {
     Full,
     #[error("the store has stopped: {0}")]
     Stopped(StoreFailure),
+    #[error(
+        "the key's newest message is not the one that the condition names; nothing was stored; read the key again"
+    )]
+    ConditionFailed,
+    #[error("{0}")]
+    InvalidCondition(ConditionMisuse),
 }
 codes!(PublishError, Self::Topic(inner) => inner {
     Self::Partition { .. } => UnknownPartition;
@@ -222,7 +228,8 @@ codes!(PublishError, Self::Topic(inner) => inner {
     Self::Undecodable { .. } => Undecodable;
     Self::Fenced => ProducerFenced;
     Self::OutOfOrder { .. } => OutOfOrderSequence;
-    Self::InvalidId => InvalidRequest;
+    Self::InvalidId | Self::InvalidCondition(_) => InvalidRequest;
+    Self::ConditionFailed => ConditionFailed;
     Self::IdReused => IdReused;
     Self::TooManyIds | Self::TooManyProducers | Self::NotAdmitted { .. } => Busy;
     Self::TopicFull { .. } => TopicFull;
@@ -232,6 +239,27 @@ codes!(PublishError, Self::Topic(inner) => inner {
     Self::Full => DiskFull;
     Self::Stopped(_) => StoreStopped;
 });
+
+/// The reason why a publish cannot have a condition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
+pub enum ConditionMisuse {
+    #[error(
+        "a topic in gossip mode cannot check a condition, because every node accepts messages; change it with `hark topic mode TOPIC leader`"
+    )]
+    Gossip,
+    #[error("a condition applies to one key; give all of its messages that key")]
+    Key,
+    #[error("a message with a condition goes to the partition of its key; leave out the partition")]
+    Partition,
+    #[error("a message with a condition waits for all in-sync replicas; leave out 'acks'")]
+    Acks,
+    #[error(
+        "a delayed message cannot have a condition, because its key may change until it is due"
+    )]
+    Delay,
+    #[error("the messages of a transaction cannot have a condition")]
+    Transaction,
+}
 
 impl PublishError {
     pub fn store_failed(error: impl std::fmt::Display) -> Self {

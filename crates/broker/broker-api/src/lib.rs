@@ -14,6 +14,7 @@ mod health;
 mod ids;
 mod key_filter;
 mod lists;
+mod lookup;
 mod multi_topic;
 mod node_set;
 mod preview;
@@ -59,6 +60,7 @@ pub use self::ids::{
 };
 pub use self::key_filter::KeyFilter;
 pub use self::lists::*;
+pub use self::lookup::{Lookup, Staleness};
 pub use self::multi_topic::*;
 pub use self::node_set::NodeSet;
 pub use self::preview::DeletionReason;

@@ -4,6 +4,7 @@ use model::{
     LeaderEpoch, Mode, Offset, PartitionIndex, ProducerEpoch, ProducerId, Record, Timestamp,
     TopicName,
 };
+pub use wire::{Condition, KeyVersion, ValueDigest};
 
 use crate::NodeSet;
 use crate::error::PublishError;
@@ -86,6 +87,11 @@ pub struct Receipt {
 }
 
 impl Receipt {
+    /// Returns the version of the acknowledged record, given its digest.
+    pub fn version(&self, digest: ValueDigest) -> KeyVersion {
+        digest.stored_at(self.partition, self.offset, self.timestamp)
+    }
+
     /// Records that these nodes have the record on disk too.
     pub fn add_nodes(&mut self, nodes: &NodeSet) {
         if !nodes.is_empty() {

@@ -37,20 +37,25 @@ impl Gossip {
                 return local;
             }
             for node in self.others_nearest_first(topic) {
-                if let Some(mut logs) = self.logs_on(node, topic).await {
+                if let Some(logs) = self.logs_on(node, topic).await {
                     // Include the local logs, because this node may be ahead in its own origin log.
-                    for own in local {
-                        match logs.iter_mut().find(|log| log.index == own.index) {
-                            Some(log) if log.extent.end < own.extent.end => *log = own,
-                            Some(_) => {}
-                            None => logs.push(own),
-                        }
-                    }
-                    logs.order_by(|a, b| a.index.cmp(&b.index));
-                    return logs;
+                    return merge_logs(logs, local);
                 }
             }
             local
         })
     }
+}
+
+/// Returns the longer replica of each log, sorted by index. In a tie, that of `logs` wins.
+pub(crate) fn merge_logs(mut logs: Vec<LogExtent>, others: Vec<LogExtent>) -> Vec<LogExtent> {
+    for other in others {
+        match logs.iter_mut().find(|log| log.index == other.index) {
+            Some(log) if log.extent.end < other.extent.end => *log = other,
+            Some(_) => {}
+            None => logs.push(other),
+        }
+    }
+    logs.order_by(|a, b| a.index.cmp(&b.index));
+    logs
 }

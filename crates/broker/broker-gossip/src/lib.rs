@@ -17,7 +17,7 @@
 //! 2. `overlay::spread` chooses the recipients of a batch, and `pushing.rs` sends it. Large batches travel as
 //!    `fragments.rs`.
 //! 3. On the other node, `serving.rs` writes the batch to disk, acknowledges it, and forwards it.
-//! 4. `pulling.rs` fetches the records that a node has missed.
+//! 4. `pulling.rs` fetches the records that a node has missed. Until then, `behind.rs` names them to readers.
 //!
 //! # Retries in two origin logs
 //! `pairing.rs` pairs the two copies of a batch before the later one is stored, and
@@ -36,6 +36,7 @@
 //! `docs/decisions/2026-12-30-edge-nodes.md` and `docs/decisions/2027-01-02-untrusted-edge-nodes.md`.
 
 mod acks;
+mod behind;
 mod drained;
 mod edges;
 mod extents;
@@ -78,6 +79,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 pub use self::acks::RequiredDisks;
+pub use self::behind::LogComparison;
 use self::edges::EdgeGossip;
 use self::fragments::Reassembly;
 use self::in_sync::InSyncState;

@@ -36,6 +36,10 @@ impl Gossip {
             self.note_push(from, id);
             let last = part.batches.last();
             let sent_end = last.map_or(part.start, |it| it.header().next_offset());
+            if last.is_some() {
+                self.observe_end_if_full(from, id, sent_end);
+            }
+
             let end = match self.store_pushed_part(from, part).await {
                 Ok(end) if is_edge_link => {
                     let from = from.into();
@@ -272,7 +276,7 @@ impl Gossip {
         let ahead = known.map(|topic| {
             let is_credible = |it: &&(_, _)| self.accepts_from(from, topic.partition_id(it.0));
             for (index, end) in heads.iter().filter(is_credible) {
-                topic.partition(*index).inspect(|it| it.observe_end(*end));
+                self.observe_end(&topic, *index, *end, from);
                 self.note_replicated(topic.partition_id(*index), *end);
             }
             if topic.is_listed() {

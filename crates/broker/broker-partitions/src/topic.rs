@@ -3,7 +3,9 @@
 pub mod clock;
 pub mod duplicates;
 pub mod gossiped;
+pub mod key_watches;
 pub mod lookup;
+pub mod missing;
 pub mod mode;
 
 use std::fmt;
@@ -22,6 +24,7 @@ use parking_lot::RwLock;
 use wire::RoundRobinPartitioner;
 
 pub use self::gossiped::GossipTopic;
+use self::key_watches::KeyWatches;
 use self::mode::ModeState;
 use crate::node::counts::TopicCounts;
 use crate::partition::Partition;
@@ -60,6 +63,7 @@ pub struct TopicState {
     /// timed out.
     is_open: AtomicBool,
     pub counts: Arc<TopicCounts>,
+    pub key_watches: Arc<KeyWatches>,
     /// Counts publishes, to spread keyless records over the partitions.
     publishes: AtomicU64,
     /// Counts reads, to vary the partition that is read first.
@@ -315,7 +319,11 @@ impl Topic {
         }
     }
 
-    pub fn unavailable(&self, partition: PartitionIndex, reason: &Outage) -> PartitionOutage {
+    pub fn unavailable(
+        &self,
+        partition: PartitionIndex,
+        reason: &dyn fmt::Display,
+    ) -> PartitionOutage {
         let known = self.partition(partition);
         PartitionOutage {
             partition,

@@ -83,7 +83,7 @@ impl Waiters {
         Waiter::register([self], events.chain([Event::Topic]).collect())
     }
 
-    pub(crate) fn notify(self: &Arc<Self>, partition: PartitionIndex) {
+    pub fn notify(self: &Arc<Self>, partition: PartitionIndex) {
         self.deliver(&[Event::AnyPartition, Event::Partition(partition)]);
     }
 

@@ -180,7 +180,10 @@ impl PublishService {
         let Some(partition) = partition.led() else {
             return Err(deposed());
         };
-        match self.append_local(topic, &partition, batch, acks).await {
+        match self
+            .append_local(topic, &partition, batch, acks, None)
+            .await
+        {
             // This node is shutting down, so the sender should retry with the next leader.
             Err(PublishError::Stopped(_)) if self.node.is_closed() => Err(deposed()),
             taken => taken.map(AcceptedBatch::Local),

@@ -6,7 +6,7 @@
 //! ```
 //!
 //! `switching` closes a topic that has a successor, and `adoption` resolves provisional topics. A drained node forwards
-//! publishes for gossip topics to another node (`gossiped.rs`).
+//! publishes for gossip topics to another node (`gossiped.rs`). `conditional` publishes only if a key is unchanged.
 //!
 //! # Message ids
 //! `batches.rs` gives a record with an id a marked batch of its own. Every replica notes such batches in
@@ -19,6 +19,7 @@ pub mod batches;
 pub mod chain;
 pub mod check;
 mod commit_checks;
+mod conditional;
 mod dating;
 mod forward;
 mod forwarder;
@@ -52,7 +53,7 @@ use broker_partitions::topic::Topic;
 use broker_read::ReadService;
 use broker_remote::RpcClient;
 use broker_topics::Topics;
-use model::{PartitionId, PartitionIndex, TopicName};
+use model::{LeaderEpoch, PartitionId, PartitionIndex, TopicName};
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout_at};
 use wire::Batch;
@@ -239,7 +240,10 @@ impl PublishService {
             // Clone the batch only if a retry is possible, because writing the offset into a shared buffer forces a
             // copy.
             let again = replica.is_replicated().then(|| batch.clone());
-            match (self.append_local(topic, &replica, batch, acks).await, again) {
+            match (
+                self.append_local(topic, &replica, batch, acks, None).await,
+                again,
+            ) {
                 // Leadership is moving, so retry with the next leader.
                 (Err(error), Some(again)) if is_deposed(&error) && Instant::now() < until => {
                     batch = again;
@@ -253,12 +257,14 @@ impl PublishService {
         sent.map_err(|_| too_late())?.map(AcceptedBatch::Remote)
     }
 
+    /// Appends a batch under its partition's append lock. If `epoch` is given, fails in any other leader epoch.
     async fn append_local(
         &self,
         topic: &Topic,
         replica: &Arc<Replica>,
         mut batch: Batch,
         acks: Acks,
+        epoch: Option<LeaderEpoch>,
     ) -> Result<oneshot::Receiver<AppendOutcome>, PublishError> {
         let is_origin = replica.is_origin_log();
         if is_origin {
@@ -276,6 +282,9 @@ impl PublishService {
             self.topics.note_producer(replica, &batch).await?;
         }
         let memory = self.node.budget.reserve_local(batch.bytes().len()).await?;
+        if !topic.state.key_watches.is_empty() {
+            Box::pin(self.note_watched_keys(topic, &batch)).await?;
+        }
 
         let mut _id_lock = None;
         if has_id && let Some(lock) = topic.id_lookup() {
@@ -309,7 +318,7 @@ impl PublishService {
             },
             "a log is about to assign an offset of its predecessors"
         );
-        match replica.append(&*self.node.store, batch, acks, memory) {
+        match replica.append_in_epoch(&*self.node.store, batch, acks, epoch, memory) {
             Ok(answer) => Ok(answer),
             // Not counted as a failure: this error is how a predecessor reports that it does not know the message id.
             Err(PublishError::Superseded) if has_id => Err(PublishError::Superseded),

@@ -6,6 +6,7 @@ use std::time::Duration;
 use broker_api::error::PublishError;
 use broker_api::{Acks, Publisher};
 use broker_partitions::replica::AppendOutcome;
+use broker_partitions::replica::ids::marker::is_marked;
 use broker_remote::codec::RpcFormat;
 use broker_remote::message::batches_size;
 use broker_remote::{
@@ -16,6 +17,7 @@ use model::{NodeId, Offset, PartitionIndex, TopicId};
 use wire::Batch;
 
 use crate::PublishService;
+use crate::conditional::ConditionalBatch;
 use crate::ids::find_locally;
 use crate::retried::{LateProducers, StoredRun, local_runs};
 use crate::upload::UploadedPart;
@@ -61,6 +63,12 @@ pub enum Request {
     /// Appends records that the cluster has lost, from an edge node's replica, to the receiver's origin log. Appends
     /// nothing if the receiver already has any of them.
     Upload { topic: TopicId, part: UploadedPart },
+    /// Appends a batch if its condition holds. Supported from version 22 on.
+    AppendIf {
+        topic: TopicId,
+        partition: PartitionEpoch,
+        append: ConditionalBatch,
+    },
 }
 
 #[derive(Debug)]
@@ -83,6 +91,7 @@ wire::coded! { RpcFormat:
         161 => StoredRuns { topic, partitions, late },
         162 => Upload { topic, part },
         163 => FindInOriginLogs { topic, messages },
+        165 => AppendIf { topic, partition, append },
     }
     enum Response {
         80 => Receipts(outcomes),
@@ -100,20 +109,25 @@ wire::coded! { RpcFormat:
 impl RpcRequest for Request {
     type Response = Response;
 
-    /// The transport must not resend an append. The caller retries it, and only with a producer id or a message id.
+    /// The transport must not resend an append, except a conditional one with a message id. The caller retries the others,
+    /// and only with a producer id or a message id.
     fn is_repeatable(&self) -> bool {
-        matches!(
-            self,
+        match self {
             Self::Publishers { .. }
-                | Self::FindMessages { .. }
-                | Self::FindInOriginLogs { .. }
-                | Self::StoredRuns { .. }
-        )
+            | Self::FindMessages { .. }
+            | Self::FindInOriginLogs { .. }
+            | Self::StoredRuns { .. } => true,
+            Self::AppendIf { append, .. } => is_marked(&append.batch),
+            Self::Append { .. } | Self::AppendForDrained { .. } | Self::Upload { .. } => false,
+        }
     }
 
     fn destination(&self) -> Destination {
         match self {
             Self::Append {
+                topic, partition, ..
+            }
+            | Self::AppendIf {
                 topic, partition, ..
             }
             | Self::FindMessages {
@@ -145,6 +159,7 @@ impl RpcRequest for Request {
             }
             Self::StoredRuns { late, .. } => size_of_val(late.ids.as_slice()),
             Self::Upload { part, .. } => part.batch.bytes().len(),
+            Self::AppendIf { append, .. } => append.key.len() + append.batch.bytes().len(),
             Self::Publishers { .. } => 0,
         }
     }
@@ -156,6 +171,7 @@ impl RpcHandler for PublishService {
     fn check_edge(&self, edge: EdgeRights<'_>, request: &Request) -> Result<(), EdgeRefusal> {
         match request {
             Request::Append { topic, .. }
+            | Request::AppendIf { topic, .. }
             | Request::AppendForDrained { topic, .. }
             | Request::Upload { topic, .. }
             | Request::FindMessages { topic, .. }
@@ -178,6 +194,19 @@ impl RpcHandler for PublishService {
                 ),
                 Request::AppendForDrained { topic, batch, acks } => {
                     Response::Receipt(Box::pin(self.append_for_drained(topic, batch, acks)).await)
+                }
+                Request::AppendIf {
+                    topic,
+                    partition,
+                    append,
+                } => {
+                    let topic = self.topics.led_topic(topic, &[partition])?;
+                    if !topic.needs_leaders() {
+                        return Err(Rejection::not_leader(&self.node, None));
+                    }
+                    Response::Receipt(
+                        Box::pin(self.append_if(&topic, partition.index, append)).await,
+                    )
                 }
                 Request::Upload { topic, part } => {
                     Response::Uploaded(Box::pin(self.store_upload(topic, part)).await)

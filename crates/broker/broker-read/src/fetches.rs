@@ -10,17 +10,19 @@ use std::time::Duration;
 use broker_api::error::{FetchError, Outage};
 use broker_api::{FetchedPartition, Isolation};
 use broker_partitions::topic::Topic;
-use broker_remote::{PartitionEpoch, RpcError, no_leader};
+use broker_remote::{PartitionEpoch, PartitionsByLeader, RpcError, no_leader};
 use futures_util::StreamExt;
 use futures_util::future::{BoxFuture, pending};
 use futures_util::stream::FuturesUnordered;
 use model::limits::PEER_FETCH_WAIT_MAX;
-use model::{Offset, PartitionIndex};
+use model::{NodeId, Offset, PartitionIndex};
 use sorted::{Order as _, SortedMap, SortedSet};
 use tasks::try_join_all;
 use tokio::time::{Instant, sleep};
 
+use crate::full_disk::origin_log;
 use crate::shared::{FetchResult, LeaderFetch, SharedLeaderCalls};
+use crate::{Scan, ScanOutput};
 
 const PAUSE: Duration = Duration::from_millis(500);
 /// The pause after an empty response for a superseded topic. A leader does not long-poll at the end of such a topic.
@@ -38,6 +40,8 @@ pub(crate) struct LeaderFetches {
     isolation: Isolation,
     /// The remote partitions of the read, sorted.
     partitions: Vec<PartitionIndex>,
+    /// The nodes that take the place of leaders in a gossip topic.
+    pub(crate) sources: Vec<(PartitionIndex, NodeId)>,
     /// Partitions without a fetch in flight.
     idle: SortedSet<PartitionIndex>,
     in_flight: FuturesUnordered<BoxFuture<'static, (Vec<PartitionIndex>, FetchResult)>>,
@@ -68,18 +72,17 @@ impl FetchSize {
 }
 
 impl LeaderFetches {
-    pub(crate) fn new(
+    pub(crate) fn new<O: ScanOutput>(
         calls: &Arc<SharedLeaderCalls>,
-        topic: &Arc<Topic>,
+        scan: &Scan<O>,
         partitions: Vec<PartitionIndex>,
-        size: FetchSize,
-        isolation: Isolation,
     ) -> Self {
         Self {
             calls: Arc::clone(calls),
-            topic: Arc::clone(topic),
-            size,
-            isolation,
+            topic: Arc::clone(&scan.topic),
+            size: scan.output.fetch_size(scan.max_bytes.bytes()),
+            isolation: scan.isolation,
+            sources: scan.sources.clone(),
             idle: partitions.iter().copied().collect(),
             partitions,
             in_flight: FuturesUnordered::new(),
@@ -203,7 +206,7 @@ impl LeaderFetches {
         positions: &[(PartitionIndex, Offset)],
         wait: Duration,
     ) -> (Vec<LeaderFetch>, Vec<PartitionIndex>) {
-        let leaders = self.calls.remote.leaders(self.topic.id, partitions);
+        let leaders = self.leaders(partitions);
         let mut positions = positions.to_vec();
         positions.order();
         let fetches = leaders.others.into_iter().map(|(leader, mut led)| {
@@ -221,6 +224,18 @@ impl LeaderFetches {
             }
         });
         (fetches.collect(), leaders.no_leader)
+    }
+
+    fn leaders(&self, partitions: &[PartitionIndex]) -> PartitionsByLeader {
+        if self.topic.needs_leaders() {
+            return self.calls.remote.leaders(self.topic.id, partitions);
+        }
+        let mut leaders = PartitionsByLeader::default();
+        for (index, node) in self.sources.iter().filter(|it| partitions.contains(&it.0)) {
+            let logs = leaders.others.entry(*node).or_default();
+            logs.push(origin_log(*index));
+        }
+        leaders
     }
 
     fn start(

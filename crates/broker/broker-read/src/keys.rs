@@ -59,6 +59,16 @@ impl ReadService {
         locked.await.ok().transpose()
     }
 
+    /// Makes lookups in a topic use an index from now on, even if the topic is not compacted.
+    pub fn index_keys(&self, topic: &Topic) {
+        drop(self.key_index(topic));
+    }
+
+    pub(crate) fn uses_key_index(&self, topic: &Topic) -> bool {
+        self.node.catalog().is_compacted(topic.id)
+            || self.keys.0.lock().indexes.contains_key(&topic.name)
+    }
+
     fn key_index(&self, topic: &Topic) -> Arc<KeyIndex<HashedKeyTable>> {
         let mut registry = self.keys.0.lock();
         let now = Instant::now();

@@ -1,11 +1,13 @@
-//! Finds the newest record of a topic, or of one key. A compacted topic has an index of its keys; other topics are
-//! searched backwards.
+//! Finds the newest record of a topic, or of one key. A compacted topic has an index of its keys, and so does a topic
+//! with conditional publishes. Other topics are searched backwards.
 
 use std::ops::Range;
 use std::sync::Arc;
 
 use broker_api::error::FetchError;
-use broker_api::{Delivered, DeliverySize, ReadMode, ReadStart};
+use broker_api::{
+    Delivered, DeliverySize, Lookup, PartitionOutage, ReadMode, ReadStart, Staleness,
+};
 use broker_partitions::topic::Topic;
 use broker_partitions::topic::lookup::{SearchResult, last_of, look_back};
 use bytes::Bytes;
@@ -19,7 +21,8 @@ use wire::{RecordVersion, partition_for_key};
 
 use super::ReadService;
 use crate::keys::{INDEXING_TIME, IndexFreshness, KeyLookup};
-use crate::rpc;
+use crate::unavailable::add_outages;
+use crate::{CurrentTopic, rpc};
 
 const SEARCHED_AT_ONCE: usize = 4;
 const ALL_OFFSETS: Range<Offset> = Offset::ZERO..Offset::MAX;
@@ -34,6 +37,65 @@ enum NewestRecordLookup {
 }
 
 impl ReadService {
+    /// Like [`Self::last`], but sees every record that was acknowledged before this call, or names the partitions in
+    /// which it may not.
+    pub fn look_up<'a>(
+        &'a self,
+        name: &'a TopicName,
+        key: Option<&'a Bytes>,
+        mode: ReadMode,
+    ) -> BoxFuture<'a, Result<Lookup, FetchError>> {
+        Box::pin(async move {
+            let CurrentTopic {
+                topic,
+                mut unavailable,
+            } = self.await_current(name, mode).await?;
+            let record = self.last(name, key, mode).await?;
+
+            add_outages(
+                &mut unavailable,
+                self.incomplete_predecessors(&topic, record.as_ref()),
+            );
+            Ok(Lookup {
+                topic: topic.id,
+                record,
+                unavailable,
+            })
+        })
+    }
+
+    /// Returns the partitions of predecessors that a search may have skipped or seen only in part, unless it has `found`
+    /// a record in the topic itself.
+    pub fn incomplete_predecessors(
+        &self,
+        topic: &Topic,
+        found: Option<&Delivered>,
+    ) -> Vec<PartitionOutage> {
+        if found.is_some_and(|it| self.is_in_link(topic, it)) {
+            return Vec::new();
+        }
+
+        let mut outages = Vec::new();
+        for link in self.topics.predecessors_of(topic) {
+            add_outages(&mut outages, self.away(&link, link.indexes()));
+
+            let mut missing = link.missing_tails();
+            missing.retain(|it| self.gossip.remote_source(it).is_none());
+            let why = Staleness::PredecessorNotReceived;
+            let missing = missing
+                .iter()
+                .map(|it| self.gossip.stale_log(it.index, &why));
+            add_outages(&mut outages, missing.collect());
+        }
+        outages
+    }
+
+    /// Returns true if a record is stored in `link`, or in a later one, and not in one of its predecessors.
+    pub fn is_in_link(&self, link: &Topic, record: &Delivered) -> bool {
+        let first = self.topics.span(link, record.partition).first();
+        first.is_some_and(|first| first <= record.offset)
+    }
+
     /// Returns the newest record of the topic, or the newest with `key`. In leader mode this needs all leaders, because
     /// any partition may have the record.
     pub fn last<'a>(
@@ -45,7 +107,7 @@ impl ReadService {
         Box::pin(async move {
             let current = self.topic_to_read(name, mode).await?;
             if let Some(key) = key
-                && self.node.catalog().is_compacted(current.id)
+                && self.uses_key_index(&current)
             {
                 match self.last_by_index(&current, key, mode).await {
                     NewestRecordLookup::Found(record) => return Ok(Some(record)),
@@ -134,10 +196,18 @@ impl ReadService {
     }
 
     async fn last_in(&self, topic: &Arc<Topic>) -> Result<Option<Delivered>, FetchError> {
-        let (local, remote) = topic.indexes().partition(|index| topic.is_local(*index));
+        let elsewhere = self.remote_logs(topic);
+        let (mut local, remote): (Vec<_>, _) =
+            topic.indexes().partition(|index| topic.is_local(*index));
+        local.retain(|index| elsewhere.iter().all(|it| it.index != *index));
+
         let remote = rpc::last(&self.remote, topic.id, remote);
         let (local, remote) = join(self.last_local(topic, local), remote).await;
-        let found = newest(local?.into_iter().chain(remote?));
+        let mut found = newest(local?.into_iter().chain(remote?));
+        for log in elsewhere {
+            let last = rpc::last_on(&self.remote, log.node, topic.partition_id(log.index));
+            found = newest(found.into_iter().chain(last.await?));
+        }
         Ok(found.inspect(|it| {
             self.count_delivery(Some(topic), DeliverySize::of_records([it.record.size()]));
         }))
@@ -232,11 +302,17 @@ impl ReadService {
             start: from,
             end: mut before,
         } = offsets;
+        let partition = topic.partition_id(index);
+        let source = self
+            .remote_logs(topic)
+            .into_iter()
+            .find(|it| it.index == index);
         loop {
-            let sought = if topic.is_local(index) {
+            let sought = if let Some(source) = source {
+                rpc::search_key_on(&self.remote, source.node, partition, key, before).await?
+            } else if topic.is_local(index) {
                 self.seek_local(topic, index, key, from..before).await?
             } else {
-                let partition = topic.partition_id(index);
                 rpc::search_key(&self.remote, partition, key, before).await?
             };
             match sought.before {

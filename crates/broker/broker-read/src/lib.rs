@@ -9,6 +9,8 @@
 //! ten thousand waiting reads take little memory.
 //!
 //! - All readers share their calls to leaders (`shared.rs`).
+//! - Lookups and snapshots first confirm that this node's view is current (`current.rs`). A node that cannot store a
+//!   gossip topic's records reads them from another node (`full_disk.rs`).
 //! - `position.rs` moves groups, queues and sessions from a topic's predecessors to its successors. `browse` builds
 //!   pages and searches from short reads.
 //! - `keys/index.rs` brings a table of a topic's keys up to date on demand. `last.rs` and, for a snapshot,
@@ -21,9 +23,11 @@ mod browse;
 mod by_time;
 mod chain;
 mod confirm;
+mod current;
 mod decode;
 mod extents;
 mod fetches;
+mod full_disk;
 mod keys;
 mod last;
 mod locate;
@@ -69,6 +73,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use self::ahead::PrefetchReader;
 pub use self::ahead::ReadAhead;
+pub use self::current::{Barrier, CurrentTopic};
 pub use self::decode::{RecordDecoder, WholeBatch, detached};
 pub use self::fetches::FetchSize;
 pub use self::keys::{
@@ -307,6 +312,7 @@ impl ReadService {
         mut interrupt: Interrupt<'_>,
     ) -> Result<Box<ActiveRead<O>>, FetchError> {
         loop {
+            self.choose_sources(&mut read.scan);
             let remote = read.scan.remote_partitions();
             if read.scan.purpose == ReadPurpose::Peer && !remote.is_empty() {
                 return Ok(read);

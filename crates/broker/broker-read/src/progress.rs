@@ -114,16 +114,10 @@ impl<O: ScanOutput> ActiveRead<O> {
     ) -> bool {
         match &self.fetches {
             _ if partitions.is_empty() => self.fetches = None,
-            Some(fetches) if fetches.partitions() == partitions => {}
+            Some(fetches)
+                if fetches.partitions() == partitions && fetches.sources == self.scan.sources => {}
             _ => {
-                let size = self.scan.output.fetch_size(self.scan.max_bytes.bytes());
-                let fetches = Box::new(LeaderFetches::new(
-                    calls,
-                    &self.scan.topic,
-                    partitions,
-                    size,
-                    self.scan.isolation,
-                ));
+                let fetches = Box::new(LeaderFetches::new(calls, &self.scan, partitions));
                 if self.fetches.is_none() {
                     let wait = self.deadline.saturating_duration_since(Instant::now());
                     self.has_only_joined = !O::POLICY.reports_positions

@@ -26,10 +26,11 @@ use wire::cursor::Cursor;
 
 pub use self::calls::{DESCRIBE_TIMEOUT, LogExtents, extents, log_extents, logs};
 pub(crate) use self::calls::{
-    fetch, has_transactions, last, log_extents_from, poll, resolve, search_key, visible_offsets,
-    watch,
+    fetch, has_transactions, last, last_on, log_extents_from, poll, resolve, search_key,
+    search_key_on, visible_offsets, watch,
 };
-use crate::{FetchSize, ReadService};
+use crate::current::barrier::pass_locally;
+use crate::{Barrier, FetchSize, ReadService};
 
 #[derive(Debug)]
 pub enum Request {
@@ -75,6 +76,12 @@ pub enum Request {
         partitions: Vec<PartitionEpoch>,
         offsets: Vec<(PartitionIndex, Offset)>,
     },
+    /// Waits briefly until these partitions have passed the barrier. Supported from version 22 on.
+    PassBarrier {
+        topic: TopicId,
+        partitions: Vec<PartitionEpoch>,
+        barrier: Barrier,
+    },
 }
 
 #[derive(Debug)]
@@ -102,6 +109,8 @@ pub enum Response {
     /// The watched topics that have records, or that the node no longer leads.
     ReadyTopics(Vec<TopicId>),
     Logs(Vec<LogExtent>),
+    /// The partitions that have not passed a barrier, with the reasons.
+    Held(Vec<(PartitionIndex, String)>),
 }
 
 wire::coded! { RpcFormat:
@@ -116,6 +125,7 @@ wire::coded! { RpcFormat:
         130 => Watch { cursors, wait },
         150 => Logs { topic },
         191 => LedLogs { topic, partitions, offsets },
+        131 => PassBarrier { topic, partitions, barrier },
     }
     struct LogFetch { topic, positions, max_bytes, max_records, wait }
     enum Response {
@@ -129,6 +139,7 @@ wire::coded! { RpcFormat:
         22 => SearchBefore(before),
         130 => ReadyTopics(topics),
         21 => Logs(logs),
+        131 => Held(partitions),
     }
 }
 
@@ -162,6 +173,9 @@ impl RpcRequest for Request {
                 topic, partitions, ..
             }
             | Self::LedLogs {
+                topic, partitions, ..
+            }
+            | Self::PassBarrier {
                 topic, partitions, ..
             }
             | Self::Extents { topic, partitions }
@@ -212,7 +226,8 @@ impl RpcHandler for ReadService {
             | Request::Extents { .. }
             | Request::Watch { .. }
             | Request::Logs { .. }
-            | Request::LedLogs { .. } => Ok(()),
+            | Request::LedLogs { .. }
+            | Request::PassBarrier { .. } => Ok(()),
         }
     }
 
@@ -259,6 +274,11 @@ impl RpcHandler for ReadService {
                     .collect();
                 Ok(Response::Logs(self.local_extents(replicas, &offsets).await))
             }),
+            Request::PassBarrier {
+                topic,
+                partitions,
+                barrier,
+            } => Box::pin(self.serve_barrier(topic, partitions, barrier)),
             Request::Last { topic, partitions } => Box::pin(async move {
                 let topic = self.topics.led_topic(topic, &partitions)?;
                 let last = self.last_local(&topic, PartitionEpoch::indexes(&partitions));
@@ -345,6 +365,17 @@ impl ReadService {
         let indexes = PartitionEpoch::indexes(&led);
         let resolved = self.local_positions(&topic, &indexes, &start).await;
         Ok(resolved.map_or_else(Response::FetchFailed, Response::Resolved))
+    }
+
+    async fn serve_barrier(
+        &self,
+        topic: TopicId,
+        led: Vec<PartitionEpoch>,
+        barrier: Barrier,
+    ) -> Result<Response, Rejection> {
+        let topic = self.topics.led_topic(topic, &led)?;
+        let held = pass_locally(&topic, &PartitionEpoch::indexes(&led), barrier).await;
+        Ok(Response::Held(held))
     }
 
     async fn serve_search(

@@ -19,7 +19,7 @@ use broker_partitions::replica::tail::DecodedBatch;
 use broker_partitions::topic::Topic;
 use broker_partitions::topic::lookup::read_failed;
 use broker_partitions::waiters::Waiter;
-use model::{Offset, PartitionIndex};
+use model::{NodeId, Offset, PartitionIndex};
 use seglog::ReadError;
 use sorted::{Order as _, SortedMap};
 use wire::cursor::Cursor;
@@ -68,6 +68,8 @@ pub struct Scan<O> {
     pub(super) max_bytes: ReadAllowance,
     /// True if the scan reads local follower replicas up to their high watermark, instead of fetching from the leaders.
     pub(super) reads_followers: bool,
+    /// The origin logs that are fetched from other nodes, because the local disk is full.
+    pub(super) sources: Vec<(PartitionIndex, NodeId)>,
     /// Partitions with damage that no other replica could repair.
     pub(super) beyond_repair: Vec<PartitionIndex>,
     /// The leaders' responses since the last pass.
@@ -144,6 +146,7 @@ impl<O: ScanOutput> Scan<O> {
             },
             received: Vec::new(),
             max_bytes,
+            sources: Vec::new(),
             beyond_repair: Vec::new(),
             fetched: SortedMap::new(),
             skipped: 0,
@@ -242,18 +245,28 @@ impl<O: ScanOutput> Scan<O> {
     }
 
     pub(super) fn local(&self, index: PartitionIndex) -> Option<Arc<Replica>> {
-        if self.reads_followers {
+        if self.has_source(index) {
+            None
+        } else if self.reads_followers {
             self.topic.in_sync_replica(index)
         } else {
             self.topic.complete_replica(index)
         }
     }
 
-    /// Returns the partitions that must be fetched from their leaders, sorted.
+    /// Returns true if the partition must be fetched from another node.
+    pub(super) fn is_remote(&self, index: PartitionIndex) -> bool {
+        self.has_source(index) || !self.topic.is_local(index) && self.local(index).is_none()
+    }
+
+    fn has_source(&self, index: PartitionIndex) -> bool {
+        self.sources.iter().any(|(it, _)| *it == index)
+    }
+
+    /// Returns the partitions that must be fetched from other nodes, sorted.
     pub(super) fn remote_partitions(&self) -> Vec<PartitionIndex> {
         let indexes = self.positions.iter().map(|(index, _)| *index);
-        let remote =
-            indexes.filter(|index| !self.topic.is_local(*index) && self.local(*index).is_none());
+        let remote = indexes.filter(|index| self.is_remote(*index));
         let mut remote: Vec<_> = remote
             .filter(|index| index.0 < self.topic.partition_count())
             .collect();

@@ -4,7 +4,7 @@
 //! the cache of [recent](recent) batches. Every response still involves a call, so the log bounds in it are always the
 //! leader's.
 
-mod flights;
+pub(crate) mod flights;
 mod recent;
 
 use std::sync::Arc;
@@ -22,6 +22,7 @@ use wire::cursor::Cursor;
 
 use self::flights::InFlightCalls;
 use self::recent::{LogKey, RecentBatches};
+use crate::current::ConfirmationRounds;
 use crate::{FetchSize, rpc};
 
 pub(crate) type FetchResult = Result<Vec<FetchedPartition>, RpcError>;
@@ -38,6 +39,7 @@ pub struct SharedLeaderCalls {
     fetches: InFlightCalls<FetchKey, FetchResult>,
     watches: InFlightCalls<WatchKey, Result<Vec<TopicId>, Outage>>,
     recent: Mutex<RecentBatches>,
+    pub(crate) confirmations: ConfirmationRounds,
 }
 
 /// A fetch from the leader of some partitions.
@@ -60,6 +62,7 @@ impl SharedLeaderCalls {
             fetches: InFlightCalls::default(),
             watches: InFlightCalls::default(),
             recent: Mutex::default(),
+            confirmations: ConfirmationRounds::default(),
         })
     }
 

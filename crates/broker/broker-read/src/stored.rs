@@ -168,7 +168,7 @@ impl ActiveRead<BatchCollector> {
             let bounds = local.or_else(|| scan.output.bounds.get(&index).copied());
 
             // Report a remote partition with unknown bounds as unavailable, so that it does not look empty.
-            let is_unknown = bounds.is_none() && !scan.topic.is_local(index);
+            let is_unknown = bounds.is_none() && scan.is_remote(index);
             let silence = failed
                 .get(&index)
                 .cloned()
@@ -208,7 +208,10 @@ impl ActiveRead<BatchCollector> {
             match &mut part.batches {
                 Ok(run) => *run = run.drain(..).map(Batch::without_signature).collect(),
                 Err(error) => {
-                    unavailable.push(scan.topic.unavailable(part.index, &error.clone().into()));
+                    unavailable.push(
+                        scan.topic
+                            .unavailable(part.index, &Outage::from(error.clone())),
+                    );
                 }
             }
         }

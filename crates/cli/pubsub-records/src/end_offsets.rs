@@ -4,8 +4,8 @@
 //! offsets belong to the id that the topic had at the start.
 
 use hark_client::consumer::{Positions, Selection, Topics};
-use hark_client::{Backoff, CallError, Client, Request};
-use http_api::{GroupAnswer, RecordAnswer, TopicAnswer, UnavailableAnswer};
+use hark_client::{Backoff, CallError, Client, ErrorCode, Request};
+use http_api::{GroupAnswer, ModeName, RecordAnswer, TopicAnswer, UnavailableAnswer};
 use model::{PartitionId, PartitionIndex, TopicId, TopicName};
 use sorted::{SortedMap, SortedSet};
 use terminal::exit::Outcome;
@@ -21,6 +21,10 @@ pub struct EndOffsets {
     /// The topic id that the offsets belong to. A change of mode or partition count gives a topic a new id.
     topic: Option<TopicId>,
     phase: Phase,
+    /// True while the reader has not reached the end of a gossip topic.
+    awaits_gossip: bool,
+    /// The partitions whose end may be too early, because the node could not confirm it.
+    pub outdated: Vec<UnavailableAnswer>,
 }
 
 /// The end offsets of each topic of one reader, by the topic's name.
@@ -46,10 +50,17 @@ impl EndOffsets {
         topic: &TopicName,
         partitions: &[u32],
     ) -> Outcome<Self> {
-        let request = Request::get(&["admin", "topics", topic.as_str()]);
+        let plain = Request::get(&["admin", "topics", topic.as_str()]);
+        let mut request = plain.clone().query("current", true);
+        let mut is_plain = false;
         loop {
             let described = client.ask(&request).await;
             match described.and_then(|described| Self::of(described, partitions)) {
+                // Release 0.4.0 cannot confirm the ends.
+                Err(error) if error.code() == Some(ErrorCode::InvalidQuery) && !is_plain => {
+                    is_plain = true;
+                    request = plain.clone();
+                }
                 Err(error) if error.may_retry(&request) && backoff.pause(&error).await => {}
                 ends => return Ok(ends?),
             }
@@ -73,10 +84,15 @@ impl EndOffsets {
                 ends.insert(part.partition, end);
             }
         }
+
+        let mut outdated = described.unavailable;
+        outdated.retain(|it| partitions.is_empty() || partitions.contains(&it.partition));
         Ok(Self {
             ends,
             topic: described.id.parse().ok(),
             phase: Phase::Before,
+            awaits_gossip: described.mode == ModeName::Gossip,
+            outdated,
         })
     }
 
@@ -102,11 +118,13 @@ impl EndOffsets {
     /// Returns whether a cursor is at or after the end in all partitions.
     pub fn is_reached(&mut self, at: &Cursor) -> bool {
         self.enter(at.topic());
-        match self.phase {
+        let is_reached = match self.phase {
             Phase::Before => false,
             Phase::Within => self.ends.keys().all(|index| self.is_read(*index, at)),
             Phase::After => true,
-        }
+        };
+        self.awaits_gossip &= !is_reached;
+        is_reached
     }
 
     /// Returns whether a cursor is at or after the end in each partition that it lists. For a group member, those
@@ -189,8 +207,17 @@ impl EndsByTopic {
 
     /// Returns whether a response is at or after the end in all partitions.
     pub fn is_reached(&mut self, response: &Topics) -> bool {
-        let mut all = self.0.iter_mut();
-        all.all(|(topic, ends)| response.cursor(topic).is_some_and(|at| ends.is_reached(at)))
+        let mut is_reached = true;
+        for (topic, ends) in &mut self.0 {
+            is_reached &= response.cursor(topic).is_some_and(|at| ends.is_reached(at));
+        }
+        is_reached
+    }
+
+    /// Returns whether the reader is in a gossip topic, and has not reached its end.
+    pub fn awaits_gossip(&self) -> bool {
+        let mut all = self.0.values();
+        all.any(|ends| ends.awaits_gossip && ends.phase == Phase::Within)
     }
 
     /// Returns whether a group member has fetched its own partitions up to the end.
@@ -252,6 +279,8 @@ mod tests {
             ends: SortedMap::from([(0, 5), (2, 3)]),
             topic: Some(topic(1)),
             phase: Phase::Before,
+            awaits_gossip: false,
+            outdated: Vec::new(),
         }
     }
 

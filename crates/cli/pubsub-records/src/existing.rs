@@ -84,6 +84,7 @@ fn hashes(record: &RecordAnswer<'_>) -> (u64, u64) {
     let content = serde_json::to_vec(&RecordAnswer {
         partition: 0,
         offset: 0,
+        version: None,
         ..record.clone()
     });
     let content = content.unwrap_or_default();

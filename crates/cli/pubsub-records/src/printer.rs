@@ -15,6 +15,7 @@ use model::Delivered;
 use serde::Serialize;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::{Out, note};
+use wire::KeyVersion;
 
 use crate::end_offsets::EndsByTopic;
 use crate::quota::Quota;
@@ -187,14 +188,21 @@ impl Printer {
             partition: delivered.partition.0,
             offset: delivered.offset.get(),
         };
+        // The version derives from the stored message, which may be sealed.
+        let version = self.output.style.json.then(|| KeyVersion::of(&delivered));
+
         let record = &mut delivered.record;
         match self.open_bytes(record.key.as_deref(), record.value.as_deref(), place) {
             Some(OpenResult::Unchanged) => {}
             Some(OpenResult::Message(message)) => record.value = Some(message.into()),
             Some(OpenResult::Skipped | OpenResult::Unopenable(_)) | None => return Ok(()),
         }
-        if self.output.style.json {
-            self.write(out, &record_answer(&delivered))
+        if let Some(version) = version {
+            let answer = RecordAnswer {
+                version: version.map(|it| it.to_string().into()),
+                ..record_answer(&delivered)
+            };
+            self.write(out, &answer)
         } else {
             self.text(
                 out,
@@ -328,6 +336,7 @@ fn with_message<'a>(record: &RecordAnswer<'a>, message: Vec<u8>) -> RecordAnswer
         topic: record.topic.clone(),
         key: record.key.clone(),
         headers: record.headers.clone(),
+        version: record.version.clone(),
         ..*record
     }
 }

@@ -14,6 +14,7 @@ use terminal::exit::{Failure, Outcome};
 use terminal::output::Format;
 
 use crate::open_args::OpenArgs;
+use crate::unavailable::check_current;
 
 /// The search timeout. Finding a key that was last written long ago scans much of the topic.
 const SEARCH_MAX: Duration = Duration::from_secs(600);
@@ -26,9 +27,12 @@ pub struct LastArgs {
     /// Show the newest message with this key.
     #[arg(long, short, env = "HARK_LAST_KEY")]
     key: Option<String>,
-    /// One line of JSON, with partition, offset, key and headers.
+    /// One line of JSON, with partition, offset, key, headers and version.
     #[arg(long, env = "HARK_LAST_JSON", value_parser = BoolishValueParser::new())]
     json: bool,
+    /// Fail instead of warning if no node can confirm that the message is the newest.
+    #[arg(long, env = "HARK_LAST_REQUIRE_CURRENT", value_parser = BoolishValueParser::new())]
+    require_current: bool,
     #[command(flatten)]
     open: OpenArgs,
 }
@@ -41,7 +45,10 @@ pub async fn run(args: LastArgs, mut context: Context) -> Outcome {
     if let Some(key) = &args.key {
         request = request.query("key", key).waits(SEARCH_MAX);
     }
+    let request = request.query_opt("require_current", args.require_current.then_some(true));
     let answer: LastAnswer<'_> = context.client.call(&request).await?;
+    check_current("the result", &answer.unavailable, false)?;
+
     let Some(record) = &answer.record else {
         let why = match &args.key {
             Some(key) => format!("topic '{topic}' has no message with the key '{key}'"),

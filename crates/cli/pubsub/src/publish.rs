@@ -8,6 +8,7 @@
 //! ```
 
 mod args;
+mod conditional;
 mod delayed;
 mod mqtt;
 
@@ -41,6 +42,11 @@ async fn publish(args: PublishArgs, context: Context) -> Outcome {
     let sealing = SealingKeys::new(&args.seal)?;
 
     let topic = match &args.topic {
+        Some(name) if (args.mqtt || is_mqtt(name)) && args.if_version.is_some() => {
+            return Err(Failure::usage(
+                "--if-version needs a topic, not an MQTT name",
+            ));
+        }
         Some(name) if args.mqtt || is_mqtt(name) => {
             return Box::pin(mqtt::run(name, &args, sealing, context)).await;
         }
@@ -63,6 +69,9 @@ async fn publish(args: PublishArgs, context: Context) -> Outcome {
         }
     };
 
+    if let Some(condition) = args.if_version {
+        return Box::pin(conditional::run(&topic, condition, &args, context)).await;
+    }
     match single_message(&args)? {
         Some(message) => publish_one(&topic, message, &args, sealing, context).await,
         None if args.id.is_some() => Err(Failure::usage(
@@ -170,12 +179,7 @@ async fn publish_one(
         ));
     }
 
-    let mut record = Record {
-        key: args.key.clone().map(Bytes::from),
-        value: Some(message),
-        headers: headers(args),
-        timestamp: None,
-    };
+    let mut record = record_of(message, args);
     if let Some(when) = delayed::schedule_of(args) {
         return delayed::one(topic, record, args, &when, sealing.as_ref(), context).await;
     }
@@ -200,6 +204,15 @@ async fn publish_one(
         receipt.offset
     );
     context.out.show_line(&receipt, &line)
+}
+
+fn record_of(message: Bytes, args: &PublishArgs) -> Record {
+    Record {
+        key: args.key.clone().map(Bytes::from),
+        value: Some(message),
+        headers: headers(args),
+        timestamp: None,
+    }
 }
 
 fn line_options(args: &PublishArgs) -> Outcome<LineOptions> {

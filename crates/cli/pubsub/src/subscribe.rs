@@ -56,6 +56,7 @@ pub(crate) use self::args::checked_start;
 use self::args::{Order, Until, absolute_start, is_relative};
 use self::denied::Bookmark;
 use self::exec::JobSlots;
+use self::held_back::StallDetector;
 pub use self::idle::OversubscribedTopic;
 use self::missing_topic::MissingTopicState;
 pub(crate) use self::per_topic::names_once as topic_names;
@@ -64,7 +65,7 @@ use self::stdout::StdoutWriter;
 use self::stop::{StopEvents, StopReason};
 use self::topic_reader::{TopicReader, TopicSource};
 use crate::topic_prompt::prompt_topic;
-use crate::unavailable::UnavailableTopics;
+use crate::unavailable::{UnavailableTopics, check_current};
 
 const CLUSTER_TIME_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time that `--exec` commands, `--post` requests and the program that reads the output get to finish after a
@@ -169,7 +170,11 @@ impl Subscription {
         };
         let backoff = initial_backoff(self.args.retry_for);
         let ends = EndOffsets::ask(&self.client, backoff, topic, &self.args.partition);
-        Ok(Some(EndsByTopic::of(topic, ends.await?)))
+        let ends = ends.await?;
+
+        let what = format!("the end of topic '{topic}'");
+        check_current(&what, &ends.outdated, self.args.require_current)?;
+        Ok(Some(EndsByTopic::of(topic, ends)))
     }
 
     fn stop_events(&self) -> Outcome<StopEvents> {
@@ -221,7 +226,8 @@ impl Subscription {
             until,
             is_at_end: false,
             ends_after_snapshot: args.until.is_some() && args.starts_per_key(),
-            held_back: Default::default(),
+            requires_current: args.require_current && args.until.is_some(),
+            held_back: StallDetector::new(args.retry_for),
             overrun: None,
             retry,
             unavailable: match origin {

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use http_api::UnavailableAnswer;
 use sorted::{SortedMap, SortedSet};
+use terminal::exit::{Exit, Failure, Outcome};
 use terminal::output::note;
 use terminal::text::{counted, joined};
 
@@ -21,6 +22,23 @@ pub fn named(unavailable: &[UnavailableAnswer]) -> String {
     let texts = by_reason.into_iter();
     let texts = texts.map(|(reason, partitions)| format!("{}: {reason}", numbers(&partitions)));
     joined(texts, "; ")
+}
+
+/// Warns that `what` may lack the newest messages of these partitions, or fails if it must be current.
+pub(crate) fn check_current(
+    what: &str,
+    outdated: &[UnavailableAnswer],
+    is_required: bool,
+) -> Outcome {
+    if outdated.is_empty() {
+        return Ok(());
+    }
+    let text = format!("{what} may be outdated; {}", named(outdated));
+    if is_required {
+        return Err(Failure::new(Exit::Busy, text));
+    }
+    note(&format!("hark: warning: {text}"));
+    Ok(())
 }
 
 fn numbers(partitions: &[u32]) -> String {

@@ -1,10 +1,9 @@
-//! Reading a topic without a consumer: page by page, or its newest message.
+//! Reading a topic without a consumer: page by page.
 
-use http_api::LastAnswer;
 use model::TopicName;
 
 use crate::error::topic_name;
-use crate::{BrowsePage, Client, Error, ReceivedMessage, Request};
+use crate::{BrowsePage, Client, Error, Request};
 
 /// The options of [`Client::browse`]. The default selects the newest 50 messages.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -34,19 +33,6 @@ impl Client {
         options: &BrowseOptions,
     ) -> Result<BrowsePage<'static>, Error> {
         Ok(self.call(&options.request(&topic_name(topic)?)).await?)
-    }
-
-    /// Returns the newest message of a topic, or the newest one with a given key. Returns `None` if there is no such
-    /// message, or if it is a tombstone.
-    pub async fn last(
-        &self,
-        topic: &str,
-        key: Option<&str>,
-    ) -> Result<Option<ReceivedMessage>, Error> {
-        let request = Request::get(&["topics", topic_name(topic)?.as_str(), "last"]);
-        let last: LastAnswer<'_> = self.administer(request.query_opt("key", key)).await?;
-        let message = last.record.map(ReceivedMessage::from_json).transpose()?;
-        Ok(message.filter(|it| it.value.is_some()))
     }
 }
 

@@ -45,6 +45,7 @@ pub mod consumer;
 mod credentials;
 mod error;
 mod hedge;
+mod keys;
 mod liveness;
 mod message;
 mod mqtt;
@@ -80,9 +81,9 @@ pub use consumer::{
 pub use envelope;
 pub use error::Error;
 pub use http_api::{
-    BrowseAnswer as BrowsePage, ChangeQuotasRequest as QuotaChange, CleanupName as Cleanup,
-    ConfigRequest as TopicUpdate, CreateTopicRequest as NewTopic, GapAnswer as Gap,
-    GroupAnswer as GroupDescription, MessagePosition, ModeName as Mode,
+    BrowseAnswer as BrowsePage, BulkReceipt, ChangeQuotasRequest as QuotaChange,
+    CleanupName as Cleanup, ConfigRequest as TopicUpdate, CreateTopicRequest as NewTopic,
+    GapAnswer as Gap, GroupAnswer as GroupDescription, MessagePosition, ModeName as Mode,
     MqttDeletedAnswer as MqttSessionDeleted, MqttPublishRequest as MqttPublish,
     MqttPublishedAnswer as MqttPublished, MqttRetainedAnswer as MqttRetainedPage,
     MqttRetainedDeletedAnswer as MqttRetainedDeleted, MqttRetainedRequest,

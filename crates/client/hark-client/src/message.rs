@@ -34,6 +34,8 @@ pub struct ReceivedMessage {
     pub value: Option<Bytes>,
     /// The headers. A name may occur more than once. A group consumer returns all values of one name together.
     pub headers: Vec<Header>,
+    /// The opaque version of a message with a key, for [`Client::publish_if`](crate::Client::publish_if).
+    pub version: Option<String>,
 }
 
 impl Message {
@@ -122,8 +124,10 @@ impl ReceivedMessage {
     }
 
     pub(crate) fn from_stored(delivered: Delivered) -> Self {
+        let version = wire::KeyVersion::of(&delivered).map(|it| it.to_string());
         let record = delivered.record;
         Self {
+            version,
             partition: delivered.partition.0,
             offset: delivered.offset.get(),
             timestamp_ms: record.timestamp.unwrap_or_default().as_millis(),
@@ -161,6 +165,7 @@ impl ReceivedMessage {
             key: bytes(record.key.as_deref(), record.key_encoding)?,
             value: bytes(record.message.as_deref(), record.message_encoding)?,
             headers,
+            version: record.version.map(Cow::into_owned),
         })
     }
 }

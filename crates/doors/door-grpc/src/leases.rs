@@ -146,6 +146,7 @@ fn leased_record(leased: broker::LeasedRecord) -> LeasedRecord {
         lease: leased.lease.to_string(),
         lease_ms: door::millis(leased.duration),
         attempt: leased.attempt,
+        version: record.version,
     }
 }
 

@@ -10,6 +10,7 @@ mod frames;
 mod groups;
 mod health;
 mod incoming;
+mod keys;
 mod leases;
 mod outgoing;
 mod publish;

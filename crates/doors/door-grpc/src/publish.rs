@@ -178,9 +178,12 @@ pub(crate) fn message_of(request: PublishRequest) -> Result<Message, GrpcError> 
     })
 }
 
-fn any_receipt(any: MessageReceipt) -> grpc_api::Receipt {
+pub(crate) fn any_receipt(any: MessageReceipt) -> grpc_api::Receipt {
     match any {
-        MessageReceipt::Published(topic, it) => receipt(&topic, &it),
+        MessageReceipt::Published(topic, it, version) => grpc_api::Receipt {
+            version: version.map(|it| it.to_string()).unwrap_or_default(),
+            ..receipt(&topic, &it)
+        },
         MessageReceipt::Scheduled(topic, it) => grpc_api::Receipt {
             topic: topic.to_string(),
             copies: it.copies.into(),
@@ -205,5 +208,6 @@ pub(crate) fn receipt(topic: &TopicName, receipt: &broker::Receipt) -> grpc_api:
         duplicate: receipt.duplicate,
         deliver_at: None,
         id: String::new(),
+        version: String::new(),
     }
 }

@@ -16,7 +16,7 @@ use crate::call::{Deadline, check, is_grpc};
 use crate::error::{GrpcError, Status, status_of};
 use crate::incoming::Payload;
 use crate::outgoing::{ResponseSender, StreamingCall, refused, single, streamed};
-use crate::{groups, health, leases, publish, reflection, subscribe, transactions, work};
+use crate::{groups, health, keys, leases, publish, reflection, subscribe, transactions, work};
 
 /// Methods with their paths.
 pub type MethodTable = &'static [(&'static str, Method)];
@@ -58,8 +58,10 @@ const UNMATCHED: &str = "unmatched";
 static METHODS: MethodTable = &[
     ("/hark.v1.Hark/Publish", Method::Unary(|door, payload| Box::pin(publish::one(door, payload)))),
     ("/hark.v1.Hark/PublishStream", streaming!(publish::stream)),
+    ("/hark.v1.Hark/PublishIf", Method::Unary(|door, payload| Box::pin(keys::publish_if(door, payload)))),
     ("/hark.v1.Hark/Transact", Method::Unary(|door, payload| Box::pin(transactions::transact(door, payload)))),
     ("/hark.v1.Hark/Subscribe", streaming!(subscribe::subscribe)),
+    ("/hark.v1.Hark/Last", Method::Unary(|door, payload| Box::pin(keys::last(door, payload)))),
     ("/hark.v1.Hark/Commit", unary!(groups::commit)),
     ("/hark.v1.Hark/Unsubscribe", unary!(groups::unsubscribe)),
     (TAKE, Method::Unary(|door, payload| Box::pin(leases::take(door, payload)))),

@@ -325,9 +325,11 @@ fn start_of(response: &SubscribeResponse) -> Option<String> {
 }
 
 pub fn record(topic: String, delivered: Delivered) -> Record {
+    let version = broker::KeyVersion::of(&delivered);
     let record = delivered.record;
 
     Record {
+        version: version.map(|it| it.to_string()).unwrap_or_default(),
         topic,
         partition: delivered.partition.0,
         offset: delivered.offset.get(),

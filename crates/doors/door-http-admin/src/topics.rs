@@ -2,7 +2,7 @@
 
 use axum::extract::{FromRequest, Request};
 use broker::DeletionReason;
-use door_http::convert::{mode_name, mode_of, node_names, numbers};
+use door_http::convert::{mode_name, mode_of, node_names, numbers, unavailable};
 use door_http::door::Door;
 use door_http::error::HttpError;
 use door_http::input::{FirstReleaseClient, Json, NoQuery, Query, TopicParam, refuse_body};
@@ -67,14 +67,33 @@ pub(crate) async fn create(
     reply::created(&client.shown(topic_answer(&topic, door.client())))
 }
 
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+#[cfg_attr(test, derive(schemars::JsonSchema))]
+pub(crate) struct DescribeQuery {
+    /// Makes the end offsets include every message that was acknowledged before the request began. `unavailable` names
+    /// the partitions for which the node cannot confirm that.
+    #[serde(default)]
+    current: bool,
+}
+
 pub(crate) async fn describe(
     door: Door,
     TopicParam(topic): TopicParam,
-    _: NoQuery,
+    Query(query): Query<DescribeQuery>,
     client: FirstReleaseClient,
 ) -> Reply {
-    let topic = door.client().topic_detailed(&topic).await?;
-    reply::ok(&client.shown(topic_details(&topic, door.client())))
+    let (topic, mut outdated) = if query.current {
+        door.client().topic_with_current_ends(&topic).await?
+    } else {
+        (door.client().topic_detailed(&topic).await?, Vec::new())
+    };
+
+    let mut answer = topic_details(&topic, door.client());
+    let silent = &answer.unavailable;
+    outdated.retain(|it| silent.iter().all(|known| known.partition != it.partition.0));
+    answer.unavailable.extend(unavailable(&outdated));
+    reply::ok(&client.shown(answer))
 }
 
 pub(crate) async fn configure(

@@ -132,8 +132,11 @@ pub(crate) fn request(
 }
 
 fn browsed_answer(browsed: &BrowsedRecord) -> BrowsedRecordAnswer<'_> {
+    let mut record = record_answer(&browsed.delivered);
+    // A version derives from the whole message.
+    record.version.take_if(|_| browsed.is_truncated);
     BrowsedRecordAnswer {
-        record: record_answer(&browsed.delivered),
+        record,
         size: browsed.message_bytes as u64,
         truncated: browsed.is_truncated,
     }

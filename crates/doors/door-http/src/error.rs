@@ -180,6 +180,7 @@ const fn status_of(code: ErrorCode) -> StatusCode {
     use ErrorCode::*;
     match (code, code.class()) {
         (BodyTimeout, _) => StatusCode::REQUEST_TIMEOUT,
+        (ConditionFailed, _) => StatusCode::PRECONDITION_FAILED,
         (MethodNotAllowed, _) => StatusCode::METHOD_NOT_ALLOWED,
         (TooManyLogins, _) => StatusCode::TOO_MANY_REQUESTS,
         (UnsupportedMediaType, _) => StatusCode::UNSUPPORTED_MEDIA_TYPE,

@@ -411,8 +411,12 @@ impl Item {
         match self {
             Self::Batch(_, batch) => RecordText::of_bytes(batch.bytes().clone()),
             Self::Record(record) => RecordText::new(record, encodings),
-            Self::Browsed(it) => RecordText::new(&it.delivered, encodings)
-                .with_size(it.message_bytes, it.is_truncated),
+            Self::Browsed(it) if it.is_truncated => {
+                RecordText::truncated(&it.delivered, encodings).with_size(it.message_bytes, true)
+            }
+            Self::Browsed(it) => {
+                RecordText::new(&it.delivered, encodings).with_size(it.message_bytes, false)
+            }
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The publish routes: one message as JSON, one as raw bytes, or many as NDJSON.
 
 mod bulk;
+pub(crate) mod conditional;
 mod idempotency_key;
 mod kept_headers;
 mod lines;
@@ -16,7 +17,10 @@ use std::time::Duration;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
-use broker::{Acks, DelayedMessage, DeliveryTime, Operation, Publish, Resource, set_id};
+use broker::{
+    Acks, DelayedMessage, DeliveryTime, KeyVersion, Operation, Publish, Resource, ValueDigest,
+    set_id,
+};
 use door::round::MessageReceipt;
 use http_api::{BulkReceipt, DeliverAt, PublishRequest, ScheduleReceipt};
 use listener_http::BodyReader;
@@ -24,6 +28,7 @@ use memory::Reservation;
 use model::{PartitionIndex, Record, TopicName};
 use serde::Deserialize;
 
+use self::conditional::{ConditionalPublish, Precondition};
 use self::idempotency_key::IdempotencyKey;
 use self::kept_headers::{id_in, kept_headers};
 use crate::convert::{receipt, request_record};
@@ -108,14 +113,23 @@ pub(crate) async fn publish(
     door: Door,
     Query(query): Query<PublishQuery>,
     IdempotencyKey(id): IdempotencyKey,
+    precondition: Precondition,
     Json(request, memory): Json<PublishRequest>,
 ) -> Reply {
     let topic = topic_name(&request.topic)?;
     let placement = PublishTarget::new(request.partition, request.delay_ms, request.deliver_at)?;
+    let condition = precondition.or_field(request.if_version.as_deref())?;
     let mut record = request_record(request)?;
     set_id(&mut record, id)?;
+
     let acks = query.acks.into();
-    respond_to_one(&door, topic, placement, record, memory, acks).await
+    match condition {
+        None => respond_to_one(&door, topic, placement, record, memory, acks).await,
+        Some(condition) => {
+            let publish = ConditionalPublish::new(topic, placement, condition, acks);
+            Box::pin(publish.one(&door, record, memory)).await
+        }
+    }
 }
 
 #[derive(Debug, Deserialize)]
@@ -138,6 +152,9 @@ pub struct RecordsQuery {
     /// The request header that holds the message id. A repeat of the id succeeds, even with other contents, and is not
     /// stored. Not allowed with NDJSON.
     id_header: Option<String>,
+    /// Publishes only if the key's newest message has this `version`, or with `absent` or `present` only if the key has no
+    /// value or has one. Otherwise the status is 412. NDJSON lines must all have one key, and all or none are stored.
+    if_version: Option<String>,
 }
 
 /// `POST /topics/{topic}/records`: the body is one message, whatever its type, unless it is NDJSON.
@@ -146,8 +163,10 @@ pub(crate) async fn records(
     TopicParam(topic): TopicParam,
     Query(query): Query<RecordsQuery>,
     id: IdempotencyKey,
+    precondition: Precondition,
     request: Request,
 ) -> Reply {
+    let condition = precondition.or_field(query.if_version.as_deref())?;
     let (parts, body) = request.into_parts();
     let coding = coding(&parts.headers)?;
     let is_many = media_type(&parts.headers).is_some_and(|media| NDJSON.contains(&media.as_str()));
@@ -165,6 +184,7 @@ pub(crate) async fn records(
 
     let placement = PublishTarget::new(query.partition, query.delay_ms, query.deliver_at)?;
     let acks = query.acks.into();
+    let limit = door.limits().body_bytes_max;
     if is_many {
         if query.key.is_some() {
             let message = "NDJSON lines carry their own keys: leave out 'key'";
@@ -176,12 +196,16 @@ pub(crate) async fn records(
         }
 
         let id = id.into_prefix()?;
+        if let Some(condition) = condition {
+            let (lines, memory) = BodyReader::whole(body, coding, door.budget(), limit).await?;
+            let publish = ConditionalPublish::new(topic, placement, condition, acks);
+            return Box::pin(publish.lines(&door, id, lines, memory)).await;
+        }
         let reader = BodyReader::pieces(body, coding, door.budget()).await?;
         let publish = bulk::publish_lines(&door, topic, placement, acks, id, reader);
         return Box::pin(publish).await;
     }
 
-    let limit = door.limits().body_bytes_max;
     let (value, memory) = BodyReader::whole(body, coding, door.budget(), limit).await?;
     let mut record = Record {
         key: query.key.map(Into::into),
@@ -190,7 +214,13 @@ pub(crate) async fn records(
         timestamp: None,
     };
     set_id(&mut record, named_id.or(id.0))?;
-    respond_to_one(&door, topic, placement, record, memory, acks).await
+    match condition {
+        None => respond_to_one(&door, topic, placement, record, memory, acks).await,
+        Some(condition) => {
+            let publish = ConditionalPublish::new(topic, placement, condition, acks);
+            Box::pin(publish.one(&door, record, memory)).await
+        }
+    }
 }
 
 /// `HEAD /topics/{topic}/records`: some senders of webhooks check a URL in this way before they accept it.
@@ -221,6 +251,7 @@ pub(crate) fn accepted(topic: &TopicName, count: u64) -> Response {
         duplicates: None,
         scheduled: None,
         partitions: Vec::new(),
+        version: None,
     };
     reply::json(StatusCode::ACCEPTED, &receipt)
 }
@@ -250,6 +281,8 @@ async fn publish_one(
             .pop();
         return Ok(first.map(|it| MessageReceipt::Scheduled(topic.clone(), it).into()));
     }
+
+    let digest = ValueDigest::of(&record);
     let publish = Publish {
         topic: topic.clone(),
         partition,
@@ -258,13 +291,24 @@ async fn publish_one(
     let receipts = door.client().publish(publish, acks).await?;
     Ok(receipts
         .first()
-        .map(|first| AnyReceipt::Published(receipt(topic, first))))
+        .map(|first| published(topic, first, digest.map(|it| first.version(it)))))
+}
+
+fn published(
+    topic: &TopicName,
+    stored: &broker::Receipt,
+    version: Option<KeyVersion>,
+) -> AnyReceipt {
+    AnyReceipt::Published(http_api::Receipt {
+        version: version.map(|it| it.to_string()),
+        ..receipt(topic, stored)
+    })
 }
 
 impl From<MessageReceipt> for AnyReceipt {
     fn from(any: MessageReceipt) -> Self {
         match any {
-            MessageReceipt::Published(topic, it) => Self::Published(receipt(&topic, &it)),
+            MessageReceipt::Published(topic, it, version) => published(&topic, &it, version),
             MessageReceipt::Scheduled(topic, it) => Self::Scheduled(ScheduleReceipt {
                 topic: topic.to_string(),
                 id: it.id,

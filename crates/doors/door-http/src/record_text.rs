@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use broker::Delivered;
+use broker::{Delivered, KeyVersion};
 use bytes::Bytes;
 use http_api::{Encoding, Headers, RecordAnswer, by_name, is_text, record_answer};
 use model::{Header, TopicName};
@@ -30,6 +30,7 @@ enum Part {
 pub(crate) struct Encodings {
     key: Encoding,
     message: Encoding,
+    version: Option<KeyVersion>,
 }
 
 /// A position in a [`RecordText`]. It stays valid if the record is evicted and read again.
@@ -44,18 +45,31 @@ impl RecordText {
         Self(vec![Part::Raw(bytes)])
     }
 
-    /// Splits a record into parts. `encodings` caches whether its key and value are sent as text or base64, because
-    /// deciding that requires a slow UTF-8 validation.
+    /// Splits a record into parts. `encodings` caches whether its key and value are sent as text or base64, and
+    /// its version, because each takes a pass over the record.
     pub(crate) fn new(delivered: &Delivered, encodings: &mut Option<Encodings>) -> Self {
-        let record = &delivered.record;
-        if record.size() <= WHOLE_BYTES_MAX {
+        if delivered.record.size() <= WHOLE_BYTES_MAX {
             let text = json(&record_answer(delivered));
             return Self(vec![Part::Raw(text.into())]);
         }
+        Self::in_parts(delivered, encodings, true)
+    }
 
+    /// Like [`Self::new`] for a record whose message is cut short, and whose version is therefore unknown.
+    pub(crate) fn truncated(delivered: &Delivered, encodings: &mut Option<Encodings>) -> Self {
+        Self::in_parts(delivered, encodings, false)
+    }
+
+    fn in_parts(
+        delivered: &Delivered,
+        encodings: &mut Option<Encodings>,
+        has_version: bool,
+    ) -> Self {
+        let record = &delivered.record;
         let encodings = encodings.get_or_insert_with(|| Encodings {
             key: encoding(record.key.as_ref()),
             message: encoding(record.value.as_ref()),
+            version: KeyVersion::of(delivered).filter(|_| has_version),
         });
 
         // Serialize a template without user data, so that searching it for a field name cannot match inside a value.
@@ -69,6 +83,7 @@ impl RecordText {
             headers: Headers::default(),
             key_encoding: encodings.key,
             message_encoding: encodings.message,
+            version: encodings.version.map(|it| it.to_string().into()),
         });
 
         let mut parts = PartsBuilder {

@@ -1,6 +1,6 @@
 //! The route that runs a transaction.
 
-use broker::{ConsumedInput, TransactMessage};
+use broker::{ConditionMisuse, ConsumedInput, TransactMessage};
 use door::RequestedMessage;
 use http_api::{PublishRequest, TransactAck, TransactAnswer, TransactCommit, TransactRequest};
 use model::PartitionIndex;
@@ -9,14 +9,20 @@ use crate::convert::{cursor, receipt, request_record};
 use crate::door::Door;
 use crate::error::HttpError;
 use crate::input::{Json, NoQuery, topic_name};
+use crate::publish::conditional::{Precondition, misuse};
 use crate::reply::{self, Reply};
 
 /// `POST /transactions`: responds once the transaction is committed, and its messages can be read.
 pub(crate) async fn transact(
     door: Door,
     _: NoQuery,
+    Precondition(condition): Precondition,
     Json(request, _memory): Json<TransactRequest>,
 ) -> Reply {
+    if condition.is_some() || request.messages.iter().any(|it| it.if_version.is_some()) {
+        return Err(misuse(ConditionMisuse::Transaction));
+    }
+
     let messages: Vec<_> = request
         .messages
         .into_iter()

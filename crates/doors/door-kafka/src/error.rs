@@ -160,6 +160,7 @@ const fn response_error(code: ErrorCode) -> ResponseError {
         InvalidRequest
         | BodyIncomplete
         | BodyTimeout
+        | ConditionFailed
         | CrossOrigin
         | ForbiddenHost
         | ForeignCursor

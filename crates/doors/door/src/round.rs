@@ -5,7 +5,8 @@
 //! rounds could reorder messages, so a stream has only one round in flight.
 
 use broker::{
-    Acks, Client, DelayedMessage, DeliveryTime, Publish, PublishOutcome, Receipt, ScheduleReceipt,
+    Acks, Client, DelayedMessage, DeliveryTime, KeyVersion, Publish, PublishOutcome, Receipt,
+    ScheduleReceipt, ValueDigest,
 };
 use futures_util::future::{BoxFuture, join};
 use model::{ErrorCode, Header, PartitionIndex, Record, TopicName};
@@ -26,7 +27,8 @@ pub struct Message {
 
 #[derive(Debug)]
 pub enum MessageReceipt {
-    Published(TopicName, Receipt),
+    /// Has a version if the message has a key.
+    Published(TopicName, Receipt, Option<KeyVersion>),
     Scheduled(TopicName, ScheduleReceipt),
 }
 
@@ -69,15 +71,14 @@ pub async fn publish<E: From<Refusal>>(
 
 /// Publishes a round of one message. This is the fast path for a sender that waits for each receipt.
 async fn publish_one(client: &Client, message: Message) -> Outcome {
+    let digest = ValueDigest::of(&message.record);
     let publish = Publish {
         partition: message.partition,
         ..Publish::new(&message.topic, vec![message.record])
     };
     let receipt = client.publish(publish, message.acks).await?.pop();
-    Ok(MessageReceipt::Published(
-        message.topic,
-        receipt.ok_or_else(no_receipt)?,
-    ))
+    let receipt = receipt.ok_or_else(no_receipt)?;
+    Ok(MessageReceipt::published(message.topic, receipt, digest))
 }
 
 async fn publish_waves<E: From<Refusal>>(
@@ -113,6 +114,13 @@ async fn publish_waves<E: From<Refusal>>(
 /// Returns the error for a message for which the publish produced neither a receipt nor a refusal.
 pub fn no_receipt() -> Refusal {
     Refusal::new(ErrorCode::InternalError, "there is no receipt")
+}
+
+impl MessageReceipt {
+    pub fn published(topic: TopicName, receipt: Receipt, digest: Option<ValueDigest>) -> Self {
+        let version = digest.map(|it| receipt.version(it));
+        Self::Published(topic, receipt, version)
+    }
 }
 
 impl Message {
@@ -213,12 +221,14 @@ impl PartitionMessages {
 
             let refusal = refusal.map(Refusal::from);
             let refused = || refusal.clone().unwrap_or_else(no_receipt);
-            let receipt = |it| MessageReceipt::Published(topic.clone(), it);
-            outcomes.extend(
-                receipts
-                    .into_iter()
-                    .map(|it| it.map(receipt).ok_or_else(refused)),
-            );
+            outcomes.extend(receipts.into_iter().zip(part).map(|(receipt, record)| {
+                let receipt = receipt.ok_or_else(refused)?;
+                Ok(MessageReceipt::published(
+                    topic.clone(),
+                    receipt,
+                    ValueDigest::of(record),
+                ))
+            }));
         }
 
         self.positions.iter().copied().zip(outcomes).collect()

@@ -16,6 +16,7 @@ mod browse;
 mod client_commands;
 mod cluster_commands;
 mod command_line;
+mod conditions;
 mod configuration;
 mod confine;
 mod exec;

@@ -13,7 +13,7 @@ use sim::crash::CrashRun;
 use sim::{Violation, chaos, crash, flip, offsets, rare_faults};
 
 const USAGE: &str =
-    "usage: sim [crash|flip|chaos|all|quick|pure|cluster|scripts|quick-cluster|replicas|quick-replicas|gossip|retries|new-topics|access|queues|scheduled|transactions|edge|mqtt|histories|long-histories|history TEXT|offsets|rare-faults] [--seed N] [--seeds COUNT] [--steps N] [--skip N] [--every N] [--op N] [--per-page N] [--trace]
+    "usage: sim [crash|flip|chaos|all|quick|pure|cluster|scripts|quick-cluster|replicas|quick-replicas|gossip|retries|new-topics|access|queues|scheduled|keys|transactions|edge|mqtt|histories|long-histories|history TEXT|offsets|rare-faults] [--seed N] [--seeds COUNT] [--steps N] [--skip N] [--every N] [--op N] [--per-page N] [--trace]
 
 crash   cut the power at every disk operation of a trace, in four ways
 flip    flip bits in every file
@@ -37,6 +37,7 @@ access  brokers whose users lose their rights, COUNT seeds from N on
 queues  brokers with a work queue, COUNT seeds from N on
 scheduled
         brokers with delayed messages and one wrong clock, COUNT seeds from N on
+keys    brokers with lookups and conditional publishes, COUNT seeds from N on
 transactions
         brokers with transactions of both protocols and of single requests, COUNT seeds from N on
 edge    brokers with a gossip topic and an edge node, COUNT seeds from N on
@@ -140,8 +141,8 @@ fn parse(mut words: impl Iterator<Item = String>) -> Option<(String, Args)> {
         match word.as_str() {
             "crash" | "flip" | "chaos" | "all" | "quick" | "pure" | "cluster" | "scripts"
             | "quick-cluster" | "replicas" | "quick-replicas" | "gossip" | "retries"
-            | "new-topics" | "access" | "queues" | "scheduled" | "transactions" | "edge"
-            | "mqtt" | "histories" | "long-histories" | "offsets" | "rare-faults" => {
+            | "new-topics" | "access" | "queues" | "scheduled" | "keys" | "transactions"
+            | "edge" | "mqtt" | "histories" | "long-histories" | "offsets" | "rare-faults" => {
                 what = word;
             }
             "--seed" => args.seed = words.next()?.parse().ok()?,
@@ -302,6 +303,12 @@ fn every_broker_seed(scenario: Scenario, args: &Args) -> Result<(), String> {
         Scenario::Scheduled => format!(
             "{acked} delayed messages, {} cancelled",
             sum(|it| it.cancelled)
+        ),
+        Scenario::Keys => format!(
+            "{acked} increments, {} conflicts, {} lookups marked as outdated, {} changes of the topic",
+            sum(|it| it.conflicts),
+            sum(|it| it.outdated),
+            sum(|it| it.switches)
         ),
         Scenario::Transactions => format!("{acked} committed, {} aborted", sum(|it| it.aborted)),
         Scenario::Edge => format!(

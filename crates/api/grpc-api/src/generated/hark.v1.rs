@@ -76,6 +76,43 @@ pub struct Receipt {
     /// For a delayed message: the publisher's id, or else a random one.
     #[prost(string, tag = "11")]
     pub id: ::prost::alloc::string::String,
+    /// The opaque version of a message with a key, for `PublishIf`. Empty in the receipts of a transaction.
+    #[prost(string, tag = "12")]
+    pub version: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PublishIfRequest {
+    /// The messages, all with the same topic and key. If the first has an `id`, a repeat of the call gets the first receipts.
+    #[prost(message, repeated, tag = "1")]
+    pub messages: ::prost::alloc::vec::Vec<PublishRequest>,
+    /// The `version` that the key's newest message must have, "absent" if the key must have no value, or "present".
+    #[prost(string, tag = "2")]
+    pub if_version: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PublishIfResponse {
+    /// One for each message, in order.
+    #[prost(message, repeated, tag = "1")]
+    pub receipts: ::prost::alloc::vec::Vec<Receipt>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LastRequest {
+    #[prost(string, tag = "1")]
+    pub topic: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", optional, tag = "2")]
+    pub key: ::core::option::Option<::prost::bytes::Bytes>,
+    /// Fails if the message may be outdated, instead of naming the cause in `unavailable`.
+    #[prost(bool, tag = "3")]
+    pub require_current: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LastResponse {
+    /// Unset if there is no such message.
+    #[prost(message, optional, tag = "1")]
+    pub record: ::core::option::Option<Record>,
+    /// The partitions that may have a newer message. Empty if `record` is current.
+    #[prost(message, repeated, tag = "2")]
+    pub unavailable: ::prost::alloc::vec::Vec<Unavailable>,
 }
 /// The result for one message of a publish stream.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -306,6 +343,9 @@ pub struct Record {
     /// Set only if the request has several topics or a pattern.
     #[prost(string, tag = "7")]
     pub topic: ::prost::alloc::string::String,
+    /// The opaque version of a message with a key, for `PublishIf`.
+    #[prost(string, tag = "8")]
+    pub version: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Gap {
@@ -429,6 +469,9 @@ pub struct LeasedRecord {
     /// The number of this attempt, from 1.
     #[prost(uint32, tag = "9")]
     pub attempt: u32,
+    /// The opaque version of a message with a key, for `PublishIf`.
+    #[prost(string, tag = "10")]
+    pub version: ::prost::alloc::string::String,
 }
 /// The outcome of an answer for one lease.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -13,6 +13,7 @@ use model::{
 use sorted::SortedSet;
 
 use super::{Coded, DecodeError, Format, Reader, Writer};
+use crate::KeyVersion;
 
 macro_rules! fixed {
     ($($name:ty),+) => { $(
@@ -65,7 +66,7 @@ macro_rules! newtype {
         }
     )+ };
 }
-newtype! { Incarnation, LeaderEpoch, NodeId, PartitionIndex, ProducerEpoch, ProducerId, Slot }
+newtype! { Incarnation, KeyVersion, LeaderEpoch, NodeId, PartitionIndex, ProducerEpoch, ProducerId, Slot }
 
 macro_rules! id {
     ($($name:ty),+) => { $(

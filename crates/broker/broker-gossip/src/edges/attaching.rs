@@ -10,6 +10,7 @@ use broker_remote::unexpected;
 use broker_topics::internal::PROGRESS_ID;
 use model::{NodeId, Offset, TopicId};
 use sorted::SortedMap;
+use tasks::join_all;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
@@ -157,14 +158,21 @@ impl Gossip {
             }
         };
 
-        for (topic, _) in open {
+        for (topic, _) in &open {
             match ends.next().flatten().zip(self.node.own_slot()) {
                 Some((end, own)) if self.parent_of(topic.id) == Some(hub) => {
                     self.note_replicated(topic.partition_id(own), end);
-                    self.start_feed(hub, &topic, Some(own), vec![(own, end)]);
+                    self.start_feed(hub, topic, Some(own), vec![(own, end)]);
                 }
                 _ => self.leave_parent(topic.id, hub),
             }
         }
+
+        // A hub's pushes do not say how much will follow, so ask for the backlog of the topics that clients read.
+        let is_read = |topic: &&GossipTopic| {
+            topic.gossip.demand.is_recent(self.node.now()) && self.parent_of(topic.id) == Some(hub)
+        };
+        let read = open.iter().map(|(topic, _)| topic).filter(is_read);
+        join_all(read.map(|topic| self.learn_logs(topic, hub))).await;
     }
 }

@@ -81,6 +81,8 @@ impl Gossip {
         topic
             .partition(log.index)
             .inspect(|it| it.observe_end(known));
+        self.observe_end(&topic, log.index, stored, hub);
+
         let logs = comparison.furthest.entry(log.topic).or_default();
         let furthest = logs.entry(log).or_insert((stored, hub));
         *furthest = (*furthest).max((stored, hub));

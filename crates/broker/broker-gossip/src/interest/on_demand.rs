@@ -14,7 +14,6 @@ use tokio::time::{Instant as Deadline, timeout, timeout_at};
 
 use crate::{Gossip, rpc};
 
-const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum time that the first read waits for the catch-up. Remaining records arrive in the background.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -82,7 +81,7 @@ impl Gossip {
         for (node, heads) in &responses {
             for (index, end) in heads {
                 topic.grow(index.0 + 1);
-                topic.partition(*index).inspect(|it| it.observe_end(*end));
+                self.observe_end(topic, *index, *end, *node);
                 let best = furthest.entry(*index).or_insert((*end, *node));
                 *best = (*best).max((*end, *node));
             }
@@ -141,7 +140,7 @@ impl Gossip {
         let request = nodes.into_iter().take(count).map(|node| {
             let request =
                 rpc::exchange_heads(&self.remote, node, topic.id, revision, heads.clone(), true);
-            let max_wait = RESPONSE_TIMEOUT + self.node.round_trip(node) * 2;
+            let max_wait = self.comparison_timeout(node);
             async move { Some((node, timeout(max_wait, request).await.ok()?.ok()?)) }
         });
         join_all(request).await.into_iter().flatten().collect()

@@ -26,8 +26,20 @@ impl Replica {
     pub fn append(
         self: &Arc<Self>,
         store: &dyn Store,
+        batch: Batch,
+        acks: Acks,
+        budget: impl Send + Sync + 'static,
+    ) -> Result<oneshot::Receiver<AppendOutcome>, PublishError> {
+        self.append_in_epoch(store, batch, acks, None, budget)
+    }
+
+    /// Like [`Self::append`], but fails if `epoch` is given and is no longer the leader epoch.
+    pub fn append_in_epoch(
+        self: &Arc<Self>,
+        store: &dyn Store,
         mut batch: Batch,
         acks: Acks,
+        epoch: Option<LeaderEpoch>,
         budget: impl Send + Sync + 'static,
     ) -> Result<oneshot::Receiver<AppendOutcome>, PublishError> {
         let budget = Arc::new(budget);
@@ -37,6 +49,9 @@ impl Replica {
         loop {
             self.apply_losses(&mut log);
             self.check_leads(&log)?;
+            if epoch.is_some_and(|it| it != self.leader_epoch()) {
+                return Err(deposed());
+            }
 
             let attempt = log.attempt;
             let judged = match id.map(|id| log.ids.find(id)) {

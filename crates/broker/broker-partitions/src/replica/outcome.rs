@@ -257,6 +257,14 @@ impl Replica {
         nodes.copies()
     }
 
+    /// Returns the offset after the last acknowledged record. It exceeds the high watermark if a publisher did not wait
+    /// for the followers.
+    pub fn acknowledged_end(&self) -> Offset {
+        let outcomes = self.outcomes.lock();
+        let last = outcomes.waiting.iter().rfind(|it| it.reply.is_none());
+        last.map_or_else(|| self.end(), |it| it.end)
+    }
+
     pub fn has_waiting(&self) -> bool {
         !self.outcomes.lock().waiting.is_empty()
     }

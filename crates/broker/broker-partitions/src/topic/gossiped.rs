@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use super::Topic;
 use super::clock::TopicClock;
 use super::duplicates::DuplicateTracker;
+use super::missing::MissingRecords;
 use crate::partition::Partition;
 use crate::replica::Replica;
 
@@ -37,6 +38,7 @@ pub struct GossipState {
     /// Like `id_lookup`, but held while the disk is searched for older ids.
     pub id_search: tokio::sync::Mutex<()>,
     pub demand: ImplicitSubscription,
+    pub missing: MissingRecords,
     /// True if the topic has an assigned replica on another node.
     pub has_other_replicas: AtomicBool,
     pub own_log_progress: Mutex<OwnLogProgress>,

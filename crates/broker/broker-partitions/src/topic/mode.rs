@@ -121,7 +121,7 @@ impl Topic {
         }
     }
 
-    const fn gossip_state(&self) -> Option<&Arc<GossipState>> {
+    pub(super) const fn gossip_state(&self) -> Option<&Arc<GossipState>> {
         match &self.kind {
             ModeState::Led => None,
             ModeState::Gossip(state) => Some(state),

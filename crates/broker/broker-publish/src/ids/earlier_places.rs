@@ -27,7 +27,7 @@ const LOOKUP_PERIOD: Duration = ID_WINDOW.saturating_mul(2);
 impl PublishService {
     /// Adds the receipts of duplicates that are stored in another partition, because their key or id mapped to that
     /// partition before partitions were added in place.
-    pub(super) async fn find_ids_before_growth(
+    pub(crate) async fn find_ids_before_growth(
         &self,
         topic: &Topic,
         publish: &Publish,
@@ -69,7 +69,7 @@ impl PublishService {
     }
 
     /// Returns, for each record whose id a predecessor knows, the first receipt or [`PublishError::IdReused`].
-    pub(super) async fn find_ids_in_predecessors(
+    pub(crate) async fn find_ids_in_predecessors(
         &self,
         topic: &Topic,
         publish: &Publish,

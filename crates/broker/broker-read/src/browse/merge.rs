@@ -198,7 +198,7 @@ impl ReadService {
                     {
                         page.failed_leaders.insert(node, why.clone());
                     }
-                    page.add_unavailable([topic.unavailable(index, &error.into())]);
+                    page.add_unavailable([topic.unavailable(index, &Outage::from(error))]);
                     merge.change(slot, |lane| lane.has_failed = true);
                 }
             }

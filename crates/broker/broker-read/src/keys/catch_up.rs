@@ -34,6 +34,10 @@ impl ReadService {
         let Some(link) = link.filter(|it| has_keys && !it.needs_leaders()) else {
             return Some(from);
         };
+        if !self.remote_logs(&link).is_empty() {
+            // The index reads the missing records from another node, like the reader.
+            return Some(from);
+        }
         let end = match from.snapshot() {
             None => return Some(from),
             Some(SnapshotProgress::Skipping(end)) => Some(end.clone()),

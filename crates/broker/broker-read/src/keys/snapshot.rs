@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use broker_api::error::FetchError;
 use broker_api::{
-    DeliverySize, DuplicatePolicy, PollResponse, ReadMode, ReadRequest, ReadStart, deadline,
-    next_scan_step, truncate_records,
+    DeliverySize, DuplicatePolicy, PartitionOutage, PollResponse, ReadMode, ReadRequest, ReadStart,
+    deadline, next_scan_step, truncate_records,
 };
 use futures_util::future::BoxFuture;
 use model::TopicName;
@@ -24,6 +24,7 @@ use wire::cursor::{Cursor, SnapshotProgress};
 
 use super::{INDEXING_TIME, IndexFreshness};
 use crate::ReadService;
+use crate::unavailable::add_outages;
 
 impl ReadService {
     /// Returns the cursor at which a snapshot of the topic begins.
@@ -49,7 +50,10 @@ impl ReadService {
         request: ReadRequest,
         cursor: Cursor,
     ) -> Result<PollResponse, FetchError> {
-        let mut polled = self.scan_snapshot(&request, cursor).await?;
+        let mut outdated = Vec::new();
+        let mut polled = self.scan_snapshot(&request, cursor, &mut outdated).await?;
+        add_outages(&mut polled.unavailable, outdated);
+
         let PollResponse {
             records,
             gaps,
@@ -65,11 +69,13 @@ impl ReadService {
         Ok(polled)
     }
 
-    /// Reads in steps until one has something to deliver, the snapshot is complete, or the time is up.
+    /// Reads in steps until one has something to deliver, the snapshot is complete, or the time is up. Sets `outdated`
+    /// to the partitions in which the snapshot's end may be too early.
     async fn scan_snapshot(
         &self,
         request: &ReadRequest,
         mut cursor: Cursor,
+        outdated: &mut Vec<PartitionOutage>,
     ) -> Result<PollResponse, FetchError> {
         let wait_until = deadline(request.wait);
         let until = deadline(request.wait.max(INDEXING_TIME));
@@ -81,7 +87,7 @@ impl ReadService {
                 cursor: cursor.clone(),
                 ..PollResponse::before_topic()
             };
-            let snapshot = self.snapshot_at(request, &cursor).await?;
+            let snapshot = self.snapshot_at(request, &cursor, outdated).await?;
             let next = cursor.with_snapshot(Some(snapshot));
 
             // Prepare the index before polling. Building it may take long, and the read must not hold the memory of
@@ -147,6 +153,7 @@ impl ReadService {
         &self,
         request: &ReadRequest,
         cursor: &Cursor,
+        outdated: &mut Vec<PartitionOutage>,
     ) -> Result<SnapshotProgress, FetchError> {
         if let Some(snapshot) = cursor.snapshot()
             && let SnapshotProgress::Skipping(end) | SnapshotProgress::Completing(end) = snapshot
@@ -155,7 +162,17 @@ impl ReadService {
             if self.is_before(cursor, end) {
                 return Ok(snapshot.clone());
             }
+
+            // The second end must include all acknowledged records. The response that completes the snapshot asks again,
+            // so that it says itself if the snapshot may be outdated.
+            if self.topics.by_name(&request.topic).is_some() {
+                *outdated = self
+                    .await_current(&request.topic, request.mode)
+                    .await?
+                    .unavailable;
+            }
         }
+
         if let Some(SnapshotProgress::Skipping(_)) = cursor.snapshot() {
             let end = self.resolve_all(&request.topic, ReadStart::Latest, request.mode);
             let end = end.await?;

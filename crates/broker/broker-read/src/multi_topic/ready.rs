@@ -19,6 +19,7 @@ use wire::cursor::Cursor;
 
 use super::watches::{LeaderWatches, WatchedPositions};
 use super::{TopicBackoff, UnavailablePartitions};
+use crate::full_disk::RemoteLog;
 use crate::{ReadService, SLOW_LEADER_WAIT};
 
 /// The time after which a leader that has not sent its first response counts as unavailable.
@@ -214,10 +215,15 @@ impl ReadService {
             count != topic.partition_count()
                 || self.topics.next_after(topic, &lane.positions).is_some()
         };
+        let is_ahead = |log: &RemoteLog| {
+            let mut positions = local.iter().filter(|it| it.0 == log.index);
+            positions.any(|(_, next)| is_unresolved(*next) || *next < log.end)
+        };
         lane.covers.is_some_and(is_outgrown)
             || local
                 .iter()
                 .any(|&(index, next)| has_updates(topic, index, next, followers))
+            || self.remote_logs(topic).iter().any(is_ahead)
     }
 }
 

@@ -21,6 +21,7 @@ use sorted::SortedMap;
 use wire::cursor::Cursor;
 
 use super::{LogFetch, Request, Response};
+use crate::full_disk::origin_log;
 use crate::shared::{FetchResult, LeaderFetch};
 
 /// The timeout of requests that only describe a topic, where a partial result is acceptable.
@@ -229,14 +230,61 @@ pub(crate) async fn search_key(
         key: key.clone(),
         before,
     };
-    let read = |response| match response {
-        Response::Last(found) => Some(Ok((found, None))),
-        Response::SearchBefore(before) => Some(Ok((None, Some(before)))),
-        Response::FetchFailed(error) => Some(Err(error)),
-        _ => None,
+    remote.request_leader(of, request, search_result).await?
+}
+
+/// Like [`search_key`], in another node's replica of an origin log.
+pub(crate) async fn search_key_on(
+    remote: &RpcClient,
+    node: NodeId,
+    of: PartitionId,
+    key: &Bytes,
+    before: Offset,
+) -> Result<SearchResult, FetchError> {
+    let request = Request::SearchKey {
+        topic: of.topic,
+        partition: origin_log(of.index),
+        key: key.clone(),
+        before,
     };
-    let (found, before) = remote.request_leader(of, request, read).await??;
-    Ok(SearchResult { found, before })
+    search_on(remote, node, request).await
+}
+
+/// Returns the last record in another node's replica of an origin log.
+pub(crate) async fn last_on(
+    remote: &RpcClient,
+    node: NodeId,
+    of: PartitionId,
+) -> Result<Option<Delivered>, FetchError> {
+    let request = Request::Last {
+        topic: of.topic,
+        partitions: vec![origin_log(of.index)],
+    };
+    Ok(search_on(remote, node, request).await?.found)
+}
+
+async fn search_on(
+    remote: &RpcClient,
+    node: NodeId,
+    request: Request,
+) -> Result<SearchResult, FetchError> {
+    let response = remote.request(node, 0, request, remote.request_timeout(node));
+    search_result(response.await?).ok_or_else(|| unexpected_response(node))?
+}
+
+fn search_result(response: Response) -> Option<Result<SearchResult, FetchError>> {
+    Some(match response {
+        Response::Last(found) => Ok(SearchResult {
+            found,
+            before: None,
+        }),
+        Response::SearchBefore(before) => Ok(SearchResult {
+            found: None,
+            before: Some(before),
+        }),
+        Response::FetchFailed(error) => Err(error),
+        _ => return None,
+    })
 }
 
 /// Forwards a poll to a node that reads its own replicas. Returns `None` if the node does not respond.

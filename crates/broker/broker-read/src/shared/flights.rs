@@ -16,7 +16,7 @@ type Slot<K> = (Arc<K>, bool);
 type Table<K, V> = Mutex<SortedMap<Slot<K>, Weak<InFlightCall<K, V>>>>;
 
 /// The latest call for each key.
-pub(super) struct InFlightCalls<K: Ord, V>(Arc<Table<K, V>>);
+pub(crate) struct InFlightCalls<K: Ord, V>(Arc<Table<K, V>>);
 
 struct InFlightCall<K: Ord, V> {
     result: Shared<BoxFuture<'static, V>>,
@@ -32,7 +32,7 @@ impl<K: Ord + Send + Sync + 'static, V: Clone + Send + Sync + 'static> InFlightC
     /// A long poll joins another long poll that ends no later than it does. A caller without a `wait` needs a result
     /// that is newer than its request, so it joins only a call that has not been sent yet. Such a call is sent once the
     /// call in flight has completed.
-    pub(super) fn join(
+    pub(crate) fn join(
         &self,
         key: K,
         wait: Duration,

@@ -17,7 +17,7 @@ use model::{Header, Mode, NodeId, Offset, PartitionIndex, Record};
 use seglog::DiskSpace;
 use wire::codec::{Coded, DecodeError};
 use wire::cursor::Cursor;
-use wire::{Batch, coded};
+use wire::{Batch, Condition, coded};
 
 use super::{Reader, RpcFormat, Writer};
 
@@ -68,6 +68,7 @@ coded! { RpcFormat:
         mode, partition, offset, leader_epoch, copies, nodes, timestamp, duplicate
         => |it| it.copies == it.nodes.copies()
     }
+    enum Condition { 0 => Absent, 1 => Present, 2 => Version(version) }
     struct NodeStats { id, uptime, connections, partitions_led, counters, links }
     struct PeerLinkStats { node, liveness, round_trip, is_relayed }
     enum Liveness { 0 => Alive, 1 => Suspect, 2 => Down, 3 => Away }

@@ -1,7 +1,7 @@
 //! The encoding of errors, which preserves their code and message. [`compat`](super::compat) encodes their causes.
 
 use broker_api::error::{
-    BackupError, FetchError, GroupError, PublishError, ScheduleError, TopicError,
+    BackupError, ConditionMisuse, FetchError, GroupError, PublishError, ScheduleError, TopicError,
 };
 use wire::BatchError;
 use wire::batch::RecordFault;
@@ -62,7 +62,10 @@ wire::coded! { RpcFormat:
         25 => NotAdmitted { log, producer },
         26 => OutsideTransaction,
         27 => TransactionInGossip(topic),
+        28 => ConditionFailed,
+        29 => InvalidCondition(why),
     }
+    enum ConditionMisuse { 0 => Gossip, 1 => Key, 2 => Partition, 3 => Acks, 4 => Delay, 5 => Transaction }
     enum FetchError {
         1 => UnknownTopic(name),
         2 => Partition { topic, partition },

@@ -3,13 +3,16 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use broker_api::error::TopicError;
+use broker_api::PartitionOutage;
+use broker_api::error::{FetchError, TopicError};
 use broker_api::{Lag, PartitionDescription, Predecessor, StoreCondition, TopicDescription};
 use broker_nodes::directory::NodeNames;
 use broker_partitions::partition::Partition;
 use broker_partitions::topic::gossiped::origin_of;
 use broker_partitions::topic::{GossipTopic, Topic};
+use broker_read::{Barrier, CurrentTopic};
 use broker_remote::Destination;
+use broker_topics::log_extent::LogExtent;
 use catalog::{Catalog, PartitionState};
 use futures_util::{StreamExt, stream};
 use links::prelude::*;
@@ -39,6 +42,37 @@ impl Admin {
             self.add_replica_status(&topic, &mut described).await;
         }
         Ok(described)
+    }
+
+    /// Describes a topic with end offsets that include every record that was acknowledged before this call. Also returns
+    /// the partitions whose ends may be too early.
+    pub(crate) async fn topic_with_current_ends(
+        &self,
+        name: &TopicName,
+    ) -> Result<(TopicDescription, Vec<PartitionOutage>), FetchError> {
+        let CurrentTopic {
+            topic,
+            mut unavailable,
+        } = self.read.confirm_topic(name).await?;
+
+        if let Some(topic) = topic.as_gossip() {
+            let (described, compared) =
+                tokio::join!(self.topic_detailed(name), self.gossip.compare_logs(&topic));
+            let mut described = described?;
+            if described.id == topic.id {
+                described.partitions = self.describe_logs(&topic, compared.logs);
+            }
+            return Ok((described, compared.unreachable));
+        }
+
+        if unavailable.is_empty() {
+            let partitions = topic.indexes().collect();
+            let passed = self
+                .read
+                .pass_barrier(&topic, partitions, Barrier::Committed);
+            unavailable = passed.await;
+        }
+        Ok((self.topic_detailed(name).await?, unavailable))
     }
 
     pub(crate) async fn topics_detailed(&self) -> Vec<TopicDescription> {
@@ -105,7 +139,7 @@ impl Admin {
         topic: &Arc<Topic>,
     ) -> Vec<PartitionDescription> {
         if let Some(topic) = topic.as_gossip() {
-            return self.describe_logs(&topic).await;
+            return self.describe_logs(&topic, self.gossip.logs_anywhere(&topic).await);
         }
 
         let is_opening =
@@ -139,9 +173,12 @@ impl Admin {
     }
 
     /// Describes origin logs as partitions: the origin node is the leader.
-    async fn describe_logs(&self, topic: &GossipTopic) -> Vec<PartitionDescription> {
+    fn describe_logs(
+        &self,
+        topic: &GossipTopic,
+        logs: Vec<LogExtent>,
+    ) -> Vec<PartitionDescription> {
         let catalog = self.node.catalog();
-        let logs = self.gossip.logs_anywhere(topic).await;
         let nodes = self.gossip.storing_nodes(topic);
         let mut in_sync = nodes.clone();
         in_sync.retain(|id| self.gossip.is_in_sync(*id, topic));

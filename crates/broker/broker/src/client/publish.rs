@@ -3,8 +3,8 @@
 use broker_access::{Permit, Right};
 use broker_api::error::PublishError;
 use broker_api::{
-    Acks, DeadLetterSources, ExpectedTopic, ProducerGrant, Publish, PublishOutcome, Receipt,
-    TimestampRules, TopicDescription,
+    Acks, Condition, DeadLetterSources, ExpectedTopic, ProducerGrant, Publish, PublishOutcome,
+    Receipt, TimestampRules, TopicDescription,
 };
 use broker_publish::check::extreme_timestamps;
 use broker_publish::sources::PublisherIdentity;
@@ -53,6 +53,32 @@ impl<'a> Client {
             let count = published.receipts.iter().flatten().count();
             self.record_publish(services, &topic, None, count as u64);
             Ok(published)
+        })
+    }
+
+    /// Publishes records of one key, all or none, if `condition` holds for that key. The outcome reveals the key's state,
+    /// so the caller also needs the right to read it.
+    pub fn publish_if(
+        &'a self,
+        publish: Publish,
+        condition: Condition,
+        acks: Acks,
+    ) -> Call<'a, Vec<Receipt>, PublishError> {
+        let topic = publish.topic.clone();
+        let granted = self.authorize(Write, Topic(&topic));
+        call(granted, move |services| async move {
+            if let Some(key) = publish.records.first().and_then(|it| it.key.as_ref()) {
+                self.authorize_key(&topic, key)?;
+            }
+            self.check_records(services, &publish).await?;
+
+            let permit = self.creation_permit(&topic);
+            let published = services
+                .publish
+                .publish_if(publish, condition, acks, permit);
+            let receipts = published.await?;
+            self.record_publish(services, &topic, None, receipts.len() as u64);
+            Ok(receipts)
         })
     }
 

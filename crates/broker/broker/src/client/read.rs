@@ -2,7 +2,7 @@
 
 use broker_api::error::{AccessDenied, FetchError};
 use broker_api::{
-    BatchesResponse, BrowsePage, BrowseRequest, Delivered, DeliverySize, KeyFilter, PollResponse,
+    BatchesResponse, BrowsePage, BrowseRequest, DeliverySize, KeyFilter, Lookup, PollResponse,
     ReadMode, ReadRequest, ReadStart,
 };
 use broker_read::SharedResponse;
@@ -30,7 +30,7 @@ impl<'a> Client {
             self.caller().restrict(&mut request);
             let topic = request.topic.clone();
             let read = call_boxed(self.authorize(Read, Topic(&topic)), |services| {
-                services.read.read(request, shared.clone())
+                services.read.read_for_client(request, shared.clone())
             });
             let read = self.while_allowed(read, move || self.check(Read, Topic(&topic)));
             let shared = shared.clone();
@@ -45,7 +45,7 @@ impl<'a> Client {
             client.caller().restrict(&mut request);
             let topic = request.topic.clone();
             let granted = client.authorize(Read, Topic(&topic));
-            let read = call_boxed(granted, |services| services.read.poll(request));
+            let read = call_boxed(granted, |services| services.read.poll_for_client(request));
             Box::pin(client.while_allowed(read, move || client.check(Read, Topic(&topic))))
         }
         poll(self, request.into())
@@ -115,24 +115,20 @@ impl<'a> Client {
     }
 
     /// Returns the newest of the partitions' last records, by timestamp and then by offset.
-    pub fn last(&'a self, topic: &'a TopicName) -> ReadCall<'a, Option<Delivered>> {
+    pub fn last(&'a self, topic: &'a TopicName) -> ReadCall<'a, Lookup> {
         let granted = self.authorize(Read, Topic(topic));
         call_boxed(granted, |services| {
-            services.read.last(topic, None, self.caller().read_mode)
+            services.read.look_up(topic, None, self.caller().read_mode)
         })
     }
 
     /// Returns the newest record with this key. A null value is a tombstone.
-    pub fn last_of_key(
-        &'a self,
-        topic: &'a TopicName,
-        key: &'a Bytes,
-    ) -> ReadCall<'a, Option<Delivered>> {
+    pub fn last_of_key(&'a self, topic: &'a TopicName, key: &'a Bytes) -> ReadCall<'a, Lookup> {
         let granted = self.authorize_key(topic, key);
         call_boxed(granted, |services| {
             services
                 .read
-                .last(topic, Some(key), self.caller().read_mode)
+                .look_up(topic, Some(key), self.caller().read_mode)
         })
     }
 

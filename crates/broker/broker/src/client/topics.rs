@@ -3,9 +3,9 @@
 use broker_access::Right;
 use broker_api::error::{FetchError, InvalidSetting, TopicError};
 use broker_api::{
-    DeletionReason, EmptyTopicOutcome, LoginMode, NewTopic, PartitionDescription, Reconfiguration,
-    ReplicationChanges, TopicChanges, TopicDescription, TopicProgress, TopicSettings,
-    check_settings,
+    DeletionReason, EmptyTopicOutcome, LoginMode, NewTopic, PartitionDescription, PartitionOutage,
+    Reconfiguration, ReplicationChanges, TopicChanges, TopicDescription, TopicProgress,
+    TopicSettings, check_settings,
 };
 use model::limits::PARTITIONS_PER_TOPIC_MAX;
 use model::{Mode, NodeId, Offset, PartitionIndex, TopicName};
@@ -44,6 +44,19 @@ impl<'a> Client {
     pub fn topic_detailed(&'a self, name: &'a TopicName) -> TopicCall<'a> {
         let granted = self.authorize(Describe, Topic(name));
         call(granted, |services| services.admin.topic_detailed(name))
+    }
+
+    /// Describes a topic with end offsets that include every record that was acknowledged before this call. Also returns
+    /// the partitions whose ends may be too early.
+    #[inline]
+    pub fn topic_with_current_ends(
+        &'a self,
+        name: &'a TopicName,
+    ) -> Call<'a, (TopicDescription, Vec<PartitionOutage>), FetchError> {
+        let granted = self.authorize(Describe, Topic(name));
+        call(granted, |services| {
+            services.admin.topic_with_current_ends(name)
+        })
     }
 
     /// Reports each node's replication progress in a topic, and the progress of the topic's latest change of mode or

@@ -95,7 +95,7 @@ async fn records_are_published_and_read_through_any_node() {
         }
     }
     for node in &nodes {
-        let last = node.last(&name).await.unwrap().unwrap();
+        let last = node.last(&name).await.unwrap().record.unwrap();
         assert_eq!(last.offset.get(), 9);
         let counters = node.monitor().counters();
         assert!(counters.published.records > 0, "{counters:?}");
@@ -125,7 +125,7 @@ async fn records_of_a_key_keep_their_order_through_all_nodes() {
         let newest = numbers.last().unwrap().to_string();
         for node in &nodes {
             let last = node.last_of_key(&name, &key.clone().into()).await;
-            assert_eq!(texts(&[last.unwrap().unwrap()]), [newest.as_str()]);
+            assert_eq!(texts(&[last.unwrap().record.unwrap()]), [newest.as_str()]);
         }
     }
 }

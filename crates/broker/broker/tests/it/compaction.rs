@@ -42,7 +42,7 @@ on_both_engines!(
     compaction_drops_expired_records_among_newer_ones,
 );
 
-async fn compacted(engine: Engine) -> (Node, TopicName) {
+pub(crate) async fn compacted(engine: Engine) -> (Node, TopicName) {
     let node = Node::with(engine, frequent_retention(20)).await;
     let name = add_compacted(&node, "t").await;
     (node, name)
@@ -65,7 +65,7 @@ fn numbered(topic: &TopicName, numbers: impl Iterator<Item = u32>) -> Publish {
     Publish::new(topic, records.collect())
 }
 
-async fn write(node: &Node, name: &TopicName, numbers: std::ops::Range<u32>) {
+pub(crate) async fn write(node: &Node, name: &TopicName, numbers: std::ops::Range<u32>) {
     let all: Vec<u32> = numbers.collect();
     for numbers in all.chunks(7) {
         let publish = numbered(name, numbers.iter().copied());
@@ -174,7 +174,7 @@ async fn compaction_keeps_the_newest_record_of_each_key(engine: Engine) {
     let node = node.reopen_with(engine, frequent_retention(20)).await;
     check(&read(&node, &name).await, 4_000);
     let key = Bytes::from_static(b"key 7");
-    let last = node.last_of_key(&name, &key).await.unwrap();
+    let last = node.last_of_key(&name, &key).await.unwrap().record;
     assert_eq!(number_of(&last.unwrap()), 3_967);
     let topic = node.set_compaction(&name, false).await.unwrap();
     assert!(!topic.is_compacted);

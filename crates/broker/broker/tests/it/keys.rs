@@ -40,6 +40,7 @@ async fn get(node: &Broker, name: &TopicName, key: u32) -> Option<u32> {
     node.last_of_key(name, &key)
         .await
         .unwrap()
+        .record
         .as_ref()
         .map(value_of)
 }
@@ -231,7 +232,12 @@ async fn an_index_follows_deletions_and_a_recreated_topic() {
         ..keyed("1", "")
     };
     node.submit(Publish::new(&name, vec![tombstone])).await;
-    let found = node.last_of_key(&name, &"1".into()).await.unwrap().unwrap();
+    let found = node
+        .last_of_key(&name, &"1".into())
+        .await
+        .unwrap()
+        .record
+        .unwrap();
     assert_eq!((found.offset, found.record.value), (offset(4), None));
 
     node.delete_topic(&name).await.unwrap();

@@ -21,6 +21,8 @@ mod clocks;
 mod cluster;
 mod compaction;
 mod companions;
+mod conditions;
+mod current_reads;
 mod deleted_users;
 mod deletions;
 mod drained;

@@ -26,7 +26,7 @@ async fn set(node: &ClusterNode, name: &TopicName, key: &str, text: &str) -> Tim
 async fn until_value(nodes: &[ClusterNode], name: &TopicName, expected: &str) {
     for node in nodes {
         let value = async || {
-            let found = node.last_of_key(name, &"k".into()).await.unwrap();
+            let found = node.last_of_key(name, &"k".into()).await.unwrap().record;
             texts(found.as_slice())
         };
         until(value, |it| *it == [expected]).await;
@@ -148,7 +148,11 @@ async fn a_late_message_replaces_only_an_older_value() {
             ("replaced", "late"),
         ];
         for (key, value) in expected {
-            let found = nodes[0].last_of_key(&name, &key.into()).await.unwrap();
+            let found = nodes[0]
+                .last_of_key(&name, &key.into())
+                .await
+                .unwrap()
+                .record;
             assert_eq!(texts(found.as_slice()), [value], "{key} after {modes:?}");
         }
     }
@@ -167,7 +171,7 @@ async fn late_values_that_exceed_the_memory_are_each_republished_once() {
     nodes[0].switch(&name, Mode::Leader, Some(1)).await;
     hub.until_switched(&nodes[..2]).await;
     hub.set_down(NodeId(2), false);
-    let last = async || texts(nodes[0].last(&name).await.unwrap().as_slice());
+    let last = async || texts(nodes[0].last(&name).await.unwrap().record.as_slice());
     until(last, |it| *it == ["no key"]).await;
     let all = nodes[0].read_all(&name).await;
     let keys = sorted::SortedSet::from_iter(all.iter().map(|it| it.record.key.clone()));

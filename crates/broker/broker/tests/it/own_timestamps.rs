@@ -81,7 +81,7 @@ async fn report(node: &Broker, name: &TopicName, millis: u64) {
 
 async fn look_up(node: &Broker, name: &TopicName, key: &str) -> Option<String> {
     let found = node.last_of_key(name, &key.to_owned().into()).await;
-    text_of(&found.ok()??.record)
+    text_of(&found.ok()?.record?.record)
 }
 
 #[tokio::test(start_paused = true)]

@@ -195,13 +195,13 @@ async fn partitions_share_a_response_fairly(engine: Engine) {
 
 async fn last_returns_the_newest_record_of_all_partitions(engine: Engine) {
     let (node, name) = Node::with_topic(engine, 3).await;
-    assert_eq!(node.last(&name).await.unwrap(), None);
+    assert_eq!(node.last(&name).await.unwrap().record, None);
     for (partition, at) in [(0, 50), (1, 90), (2, 70)] {
         let records = vec![timed(1, "older"), timed(at, &at.to_string())];
         let publish = Publish::new(&name, records).to(PartitionIndex(partition));
         node.submit(publish).await;
     }
-    let last = node.last(&name).await.unwrap().unwrap();
+    let last = node.last(&name).await.unwrap().record.unwrap();
     assert_eq!(
         (last.partition, last.offset),
         (PartitionIndex(1), offset(1))
@@ -209,7 +209,7 @@ async fn last_returns_the_newest_record_of_all_partitions(engine: Engine) {
     assert_eq!(last.record.value, Some(Bytes::from("90")));
     node.delete_before(&name, PartitionIndex(1), offset(2))
         .await;
-    let last = node.last(&name).await.unwrap().unwrap();
+    let last = node.last(&name).await.unwrap().record.unwrap();
     assert_eq!(last.partition, PartitionIndex(2));
 }
 
@@ -227,7 +227,7 @@ async fn last_of_key_returns_the_newest_retained_record_of_a_key(engine: Engine)
     };
     let last = async |key: &'static str| {
         let key = Bytes::from_static(key.as_bytes());
-        let last = node.last_of_key(&name, &key).await.unwrap();
+        let last = node.last_of_key(&name, &key).await.unwrap().record;
         last.map(|last| (last.partition.0, texts(&[last]).remove(0)))
     };
     assert_eq!(last("a").await, None);

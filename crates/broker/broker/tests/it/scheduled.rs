@@ -20,12 +20,12 @@ use crate::node::{Engine, Node, on_both_engines};
 
 const HOUR: Duration = Duration::from_secs(3600);
 /// Has only a part of its headroom left.
-const FULL: DiskSpace = DiskSpace {
+pub(crate) const FULL: DiskSpace = DiskSpace {
     used_bytes: 750_000_000,
     free_bytes: 50_000_000,
 };
 /// The time within which all nodes know of a full disk.
-const MEASUREMENT: Duration = Duration::from_secs(30);
+pub(crate) const MEASUREMENT: Duration = Duration::from_secs(30);
 
 on_both_engines!(messages_survive_a_restart_and_arrive_in_order);
 
@@ -296,7 +296,7 @@ async fn messages_follow_their_topic_through_changes_but_not_a_deletion() {
         broker.monitor().scheduled().messages == 0
     })
     .await;
-    let polled = broker.last(name).await.unwrap();
+    let polled = broker.last(name).await.unwrap().record;
     assert_eq!(polled.map(|it| it.partition), Some(PartitionIndex(0)));
     assert_eq!(broker.monitor().counters().published.records, 2);
 }

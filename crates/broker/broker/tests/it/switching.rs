@@ -216,7 +216,7 @@ async fn last_of_key_spans_a_mode_change_on_every_node() {
     };
     let is_last = async |text: &str| {
         for node in &nodes {
-            let last = async || node.last_of_key(&name, &key).await.unwrap();
+            let last = async || node.last_of_key(&name, &key).await.unwrap().record;
             until(last, |it| texts(&[it.clone().unwrap()]) == [text]).await;
         }
     };
@@ -236,7 +236,7 @@ async fn start_positions_span_a_mode_change() {
     let broker = &nodes[0].broker;
     broker.send_texts(&name, &["0:0"]).await;
     broker.switch(&name, Mode::Gossip, None).await;
-    let last = broker.last(&name).await.unwrap().unwrap();
+    let last = broker.last(&name).await.unwrap().record.unwrap();
     assert_eq!(texts(&[last]), ["0:0"]);
     let latest = broker.resolve(&name, &ReadStart::Latest).await.unwrap();
     broker.send_texts(&name, &["0:1"]).await;

@@ -2,6 +2,7 @@
 
 mod backup;
 mod compaction;
+mod conditions;
 mod counts;
 mod failover;
 mod limits;

@@ -14,6 +14,7 @@ use pubsub_records::sealing::SealingKeys;
 use terminal::exit::{Failure, Outcome};
 use terminal::output::note_producer;
 use terminal::units::Span;
+use wire::Condition;
 
 /// Options of `hark pub`.
 #[derive(Debug, Default, Args)]
@@ -76,6 +77,16 @@ pub struct PublishArgs {
         conflicts_with = "seal"
     )]
     pub(super) id_field: Option<String>,
+    /// Publish only if the newest message of --key has this version (see `hark last --json`), or with
+    /// `absent` only if the key has no value. All lines of standard input are stored, or none.
+    #[arg(
+        long,
+        env = "HARK_PUB_IF_VERSION",
+        value_name = "VERSION",
+        requires = "key",
+        conflicts_with_all = ["delay", "at", "partition", "acks", "acks_file", "seal", "id_field"]
+    )]
+    pub(super) if_version: Option<Condition>,
     /// Deliver the messages after this delay, such as `10m`; see `hark topic scheduled`.
     #[arg(long, env = "HARK_PUB_DELAY", value_name = "DURATION", conflicts_with_all = ["at", "acks_file"])]
     pub(super) delay: Option<Span>,

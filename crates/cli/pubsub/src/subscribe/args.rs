@@ -48,6 +48,9 @@ pub struct SubscribeArgs {
     /// that no message is unfinished; with MQTT filters, the last retained message.
     #[arg(long, env = "HARK_SUB_UNTIL", value_name = "POSITION")]
     pub(super) until: Option<Until>,
+    /// With --until, fail instead of warning if the node cannot confirm that it knows the end.
+    #[arg(long, env = "HARK_SUB_REQUIRE_CURRENT", value_parser = BoolishValueParser::new())]
+    pub(super) require_current: bool,
     /// Read only these partitions, separated by commas.
     #[arg(
         long,

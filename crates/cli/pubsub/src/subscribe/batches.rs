@@ -48,11 +48,8 @@ pub(super) async fn read(
 
         *position = after;
         reader.advance_to(&fetched.head.cursor);
-        if reader.until.is_some() && !reader.is_at_end && fetched.head.unavailable.is_empty() {
-            reader.held_back.update(&fetched.head.cursor);
-        }
-
         reader.queue_output().await?;
+        reader.check_progress(&fetched.head.cursor, &fetched.head.unavailable)?;
         reader.unavailable.update(fetched.head.unavailable);
         reader.retry.succeeded();
     }

@@ -1,37 +1,61 @@
-//! Explains why `--until end` waits although no partition is unavailable.
+//! Detects that `--until end` makes no progress.
 
 use std::time::Duration;
 
-use terminal::output::note;
+use terminal::units::Span;
 use tokio::time::Instant;
 
 const NOTICE_DELAY: Duration = Duration::from_secs(5);
+const GOSSIP_TIMEOUT_DEFAULT: Duration = Duration::from_secs(10);
 
-/// Detects a reader that makes no progress. Holds the reader's cursor, and the time at which that cursor was first
-/// seen. The time is `None` once the stall has been reported.
-#[derive(Debug, Default)]
-pub(super) struct StallDetector(Option<(String, Option<Instant>)>);
+/// Measures for how long a reader's cursor has stood still.
+#[derive(Debug)]
+pub(super) struct StallDetector {
+    /// The time for which a reader waits for messages of a gossip topic that have not reached its node.
+    gossip_timeout: Duration,
+    stall: Option<Stall>,
+}
+
+#[derive(Debug)]
+struct Stall {
+    cursor: String,
+    since: Instant,
+    is_reported: bool,
+}
 
 impl StallDetector {
-    /// Records the cursor of a response that has not reached the end offsets.
-    pub(super) fn update(&mut self, cursor: &str) {
-        if self.is_due(cursor) {
-            note(
-                "hark: waiting for the last messages, which an open transaction may hold back; see `hark transaction list`",
-            );
+    pub(super) fn new(retry_for: Option<Span>) -> Self {
+        Self {
+            gossip_timeout: retry_for.map_or(GOSSIP_TIMEOUT_DEFAULT, |it| it.0),
+            stall: None,
         }
     }
 
-    fn is_due(&mut self, cursor: &str) -> bool {
-        match &mut self.0 {
-            Some((known, since)) if known == cursor => {
-                since.take_if(|it| it.elapsed() >= NOTICE_DELAY).is_some()
-            }
-            other => {
-                *other = Some((cursor.to_owned(), Some(Instant::now())));
-                false
-            }
+    pub(super) fn reset(&mut self) {
+        self.stall = None;
+    }
+
+    /// Records the cursor of a response that has not reached the end offsets.
+    pub(super) fn update(&mut self, cursor: &str) {
+        if self.stall.as_ref().is_none_or(|it| it.cursor != cursor) {
+            self.stall = Some(Stall {
+                cursor: cursor.to_owned(),
+                since: Instant::now(),
+                is_reported: false,
+            });
         }
+    }
+
+    /// Returns true once for each stall that lasts long enough to report it.
+    pub(super) fn is_notice_due(&mut self) -> bool {
+        let stall = self.stall.as_mut();
+        let stall = stall.filter(|it| it.since.elapsed() >= NOTICE_DELAY);
+        stall.is_some_and(|it| !std::mem::replace(&mut it.is_reported, true))
+    }
+
+    pub(super) fn has_gossip_timed_out(&self) -> bool {
+        let stall = self.stall.as_ref();
+        stall.is_some_and(|it| it.since.elapsed() > self.gossip_timeout)
     }
 }
 
@@ -40,13 +64,17 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_cursor_that_stands_still_is_reported_once() {
-        let mut held = StallDetector::default();
+    async fn a_cursor_that_stands_still_is_reported_once_and_then_times_out() {
+        let mut held = StallDetector::new(None);
         let mut reports = Vec::new();
-        for cursor in ["a", "b", "b", "b", "c"] {
-            reports.push(held.is_due(cursor));
+        let mut timeouts = Vec::new();
+        for cursor in ["a", "b", "b", "b", "b", "c"] {
+            held.update(cursor);
+            reports.push(held.is_notice_due());
+            timeouts.push(held.has_gossip_timed_out());
             tokio::time::sleep(NOTICE_DELAY).await;
         }
-        assert_eq!(reports, [false, false, true, false, false]);
+        assert_eq!(reports, [false, false, true, false, false, false]);
+        assert_eq!(timeouts, [false, false, false, false, true, false]);
     }
 }

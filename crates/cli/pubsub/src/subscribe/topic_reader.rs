@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use hark_client::consumer::{KeyFilter, Membership, Positions, Selection, Topics};
 use hark_client::{CallError, Request};
-use http_api::{NodeRef, PollAnswer};
+use http_api::{NodeRef, PollAnswer, UnavailableAnswer};
 use pubsub_records::end_offsets::{EndOffsets, EndsByTopic};
 use pubsub_records::printer::Printer;
 use terminal::context::Context;
@@ -27,7 +27,7 @@ use super::stdout::{StdoutWriter, is_reader_gone};
 use super::stop::{StopEvents, StopReason};
 use super::survey::TopicSurvey;
 use crate::group_request;
-use crate::unavailable::UnavailableTopics;
+use crate::unavailable::{UnavailableTopics, named};
 
 pub(super) const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 /// The minimum interval between two checks of which topics the group has finished.
@@ -57,6 +57,8 @@ pub(super) struct TopicReader {
     pub is_at_end: bool,
     /// True if `--until end` stops after a snapshot: the retained MQTT messages, or the newest value of each key.
     pub ends_after_snapshot: bool,
+    /// True if the command fails unless it has read all that was published before it began.
+    pub requires_current: bool,
     pub held_back: StallDetector,
     /// The time at which a member that reads several topics received a record beyond the end offsets. Cleared when the
     /// member checks which topics the group has finished.
@@ -190,9 +192,7 @@ impl TopicReader {
             if answer.generation.is_none() {
                 ends.drop_beyond(&self.topic, &mut answer.records);
                 self.is_at_end = ends.is_reached(&topics);
-                if !self.is_at_end && answer.unavailable.is_empty() {
-                    self.held_back.update(&answer.cursor);
-                }
+                self.check_progress(&answer.cursor, &answer.unavailable)?;
             } else if ends.is_any_beyond(&self.topic, &answer.records) {
                 self.overrun.get_or_insert_with(Instant::now);
             }
@@ -208,6 +208,40 @@ impl TopicReader {
         self.unavailable
             .update(std::mem::take(&mut answer.unavailable));
         Ok(())
+    }
+
+    /// Explains why `--until end` waits at a cursor. Fails if the node does not get the last messages of a gossip topic,
+    /// because nobody knows when it will.
+    pub(super) fn check_progress(
+        &mut self,
+        cursor: &str,
+        unavailable: &[UnavailableAnswer],
+    ) -> Outcome {
+        let Some(ends) = self.until.as_ref().filter(|_| !self.is_at_end) else {
+            return Ok(());
+        };
+        self.held_back.update(cursor);
+
+        if !ends.awaits_gossip() {
+            if !unavailable.is_empty() {
+                self.held_back.reset();
+            } else if self.held_back.is_notice_due() {
+                note(
+                    "hark: waiting for the last messages, which an open transaction may hold back; see `hark transaction list`",
+                );
+            }
+            return Ok(());
+        }
+        if !self.held_back.has_gossip_timed_out() {
+            return Ok(());
+        }
+
+        let cause = match unavailable {
+            [] => "the last messages have not reached this node".to_owned(),
+            _ => format!("messages are missing from {}", named(unavailable)),
+        };
+        let advice = "read through another node, or wait longer with --retry-for";
+        Err(Failure::new(Exit::Busy, format!("{cause}; {advice}")))
     }
 
     /// Prepares the retry of a failed poll, or fails. May remove topics from the selection.
@@ -336,6 +370,9 @@ impl TopicReader {
                 Err(Failure::new(Exit::Busy, missing.as_str()))
             }
             (StopReason::Complete, _) if let Some(missing) = &missing => {
+                if self.requires_current {
+                    return Err(Failure::new(Exit::Busy, missing.as_str()));
+                }
                 note(&format!("hark: {missing}"));
                 Ok(())
             }

@@ -20,7 +20,7 @@ use crate::history::HistoryQuery;
 use crate::nodes::LossQuery;
 use crate::queues::MessagesQuery;
 use crate::status::ReadyQuery;
-use crate::topics::CreateQuery;
+use crate::topics::{CreateQuery, DescribeQuery};
 
 const OCTETS: &str = "application/octet-stream";
 
@@ -46,10 +46,13 @@ fn binary(description: &str) -> Value {
 fn publish() -> Vec<Operation> {
     let accepted = "Accepted, but not yet on disk. Only with `acks=0`.";
     let id = "The message's id, quoted or not. A repeat within five minutes gets the first receipt. An NDJSON line without `id` gets `KEY:LINE`.";
+    let if_match = "Like `if_version`: the `ETag` of the key's newest message, or `*` for `present`.";
+    let if_none_match = "`*` publishes only if the key has no value.";
 
     vec![
         op("POST /publish", "publish", "Publish one message")
             .query::<PublishQuery>().request_header("Idempotency-Key", "acks", id).body::<PublishRequest>()
+            .request_header("If-Match", "acks", if_match).request_header("If-None-Match", "acks", if_none_match)
             .ok_either::<Receipt, ScheduleReceipt>("The message is on disk. A delayed one gets a `ScheduleReceipt`.")
             .status::<BulkReceipt>(202, accepted),
         op("POST /topics/{topic}/records", "publishRecords", "Publish raw bytes, or many messages as NDJSON")
@@ -59,6 +62,7 @@ fn publish() -> Vec<Operation> {
                 "The content type may also be `ndjson`, `jsonl` or `x-jsonlines`.",
             ])
             .query::<RecordsQuery>().request_header("Idempotency-Key", "acks", id).security(logins(&["tokenInQuery"]))
+            .request_header("If-Match", "acks", if_match).request_header("If-None-Match", "acks", if_none_match)
             .body_as(OCTETS, binary("One message. Every content type other than NDJSON is treated this way."))
             .body_as("application/x-ndjson", reference::<PublishLine<'_>>())
             .response(200, "On disk: a `Receipt` or `ScheduleReceipt` for raw bytes, a `BulkReceipt` for NDJSON.", &[(JSON, json!({
@@ -144,7 +148,8 @@ fn read() -> Vec<Operation> {
             .query::<FollowQuery>().security(logins(&["tokenInQuery"]))
             .response(101, "Text frames: `SocketFrame` to the client, `PublishLine` from the client.", &[]),
         op("GET /topics/{topic}/last", "last", "Get the newest message of a topic, by timestamp and then by offset")
-            .query::<LastQuery>().ok::<LastAnswer<'_>>("The newest message, or null."),
+            .query::<LastQuery>().ok::<LastAnswer<'_>>("The newest message, or null.")
+            .response_header("ETag", "With `key`: the version of the message, for `If-Match`."),
         browse(op("GET /topics/{topic}/browse", "browse", "Page through a topic, search it, or follow it")).describe(&[
             "Never creates a topic or joins a group. Give at most one of `from`, `cursor` and `since`.",
             "A search is bounded per request, so continue with `next` until it is null.",
@@ -218,7 +223,8 @@ fn topics() -> Vec<Operation> {
         op("POST /admin/topics", "createTopic", "Create a topic, from query parameters or a body")
             .query::<CreateQuery>().body::<CreateTopicRequest>().body_is_optional()
             .status::<TopicAnswer>(201, "The new topic."),
-        op("GET /admin/topics/{topic}", "describeTopic", "Describe a topic").ok::<TopicAnswer>("The topic."),
+        op("GET /admin/topics/{topic}", "describeTopic", "Describe a topic")
+            .query::<DescribeQuery>().ok::<TopicAnswer>("The topic."),
         op("PATCH /admin/topics/{topic}", "configureTopic", "Change a topic's settings")
             .body::<ConfigRequest>().ok::<TopicAnswer>("The updated topic."),
         op("DELETE /admin/topics/{topic}", "deleteTopic", "Delete a topic and its records permanently")

@@ -107,6 +107,7 @@ pub(crate) fn receipt(topic: &TopicName, receipt: &broker::Receipt) -> Receipt {
         copies: receipt.copies,
         nodes: receipt.nodes.iter().map(|node| node.0).collect(),
         duplicate: receipt.duplicate,
+        version: None,
     }
 }
 
@@ -155,7 +156,7 @@ pub(crate) fn popped_gap(topic: Option<&TopicName>, gap: &Gap) -> GapAnswer {
     }
 }
 
-pub(crate) fn unavailable(partitions: &[PartitionOutage]) -> Vec<UnavailableAnswer> {
+pub fn unavailable(partitions: &[PartitionOutage]) -> Vec<UnavailableAnswer> {
     Vec::from_iter(partitions.iter().map(|it| unavailable_answer(None, it)))
 }
 
@@ -289,7 +290,7 @@ mod tests {
             record: record.clone(),
         };
         let json = serde_json::to_string(&record_answer(&delivered)).unwrap();
-        expect_test::expect![[r#"{"partition":1,"offset":2,"timestamp":5,"key":"/w==","message":"AP4=","headers":{"h":{"base64":"gA=="}},"key_encoding":"base64","message_encoding":"base64"}"#]]
+        expect_test::expect![[r#"{"partition":1,"offset":2,"timestamp":5,"key":"/w==","message":"AP4=","headers":{"h":{"base64":"gA=="}},"key_encoding":"base64","message_encoding":"base64","version":"AAAAAAAAAAKnIey8sDDG"}"#]]
             .assert_eq(&json);
         let answer: RecordAnswer<'_> = serde_json::from_str(&json).unwrap();
         let again = PublishLine {

@@ -292,6 +292,7 @@ impl AckTotals {
             scheduled: (self.scheduled > 0).then_some(self.scheduled),
             duplicates: (self.duplicates > 0).then_some(self.duplicates),
             partitions: self.ranges.into_values().collect(),
+            version: None,
         }
     }
 }

@@ -6,9 +6,14 @@ use serde_json::{Value, json};
 use crate::node::{Node, assert_error, execute, messages, node};
 
 const RECORDS: &str = "/topics/t/records";
-const NDJSON: (&str, &str) = ("content-type", "application/x-ndjson");
+pub(crate) const NDJSON: (&str, &str) = ("content-type", "application/x-ndjson");
 
-async fn post(node: &Node, path: &str, headers: &[(&str, &str)], body: &str) -> (u16, Value) {
+pub(crate) async fn post(
+    node: &Node,
+    path: &str,
+    headers: &[(&str, &str)],
+    body: &str,
+) -> (u16, Value) {
     let mut request = node.request(Method::POST, path).body(body.to_owned());
     for (name, value) in headers {
         request = request.header(name, value);

@@ -19,6 +19,7 @@ mod browse;
 mod budget;
 mod bulk;
 mod client;
+mod conditions;
 mod console;
 mod cross_site;
 mod fan_out;

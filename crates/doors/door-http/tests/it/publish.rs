@@ -11,11 +11,12 @@ async fn a_publish_is_answered_with_a_receipt_and_can_be_read() {
         "headers": {"a": "1", "b": ["x", null, {"base64": "/w=="}]}});
     let receipt = node.post_ok("/publish", body).await;
     let expected = json!({"topic": "t", "partition": 0, "offset": 0, "timestamp": 5,
-        "mode": "leader", "epoch": 0, "copies": 1, "nodes": [0]});
+        "mode": "leader", "epoch": 0, "copies": 1, "nodes": [0], "version": "AAAAAAAAAABKRvm-8wl8"});
     assert_eq!(receipt, expected);
     let (_, polled) = node.get("/poll?topic=t&from=earliest").await;
     let record = json!({"partition": 0, "offset": 0, "timestamp": 5, "key": "k",
-        "message": "hello", "headers": {"a": "1", "b": ["x", null, {"base64": "/w=="}]}});
+        "message": "hello", "headers": {"a": "1", "b": ["x", null, {"base64": "/w=="}]},
+        "version": receipt["version"]});
     assert_eq!(polled["records"], json!([record]));
 }
 

@@ -1,4 +1,4 @@
-//! Filters by key and the last messages, in the library and in `hark sub`.
+//! Filters by key and the last messages, in the library and in `hark sub`, and conditional publishes.
 
 use hark_client::{ErrorCode, Message};
 
@@ -57,4 +57,23 @@ async fn consumers_filter_by_key_and_start_at_the_last_messages() {
         );
     }
     run(&node.url(), "sub t --key a --group g").fails(2, "skip each other's messages");
+}
+
+#[tokio::test]
+async fn a_version_holds_until_its_key_changes() {
+    let (_dir, _node, client) = start().await;
+    let messages = || ["1", "2"].map(|it| Message::new(it).key("k"));
+    let receipt = client.publish_if("t", None, messages()).await.unwrap();
+    let found = client.last_current("t", Some("k")).await.unwrap().unwrap();
+    assert_eq!((number(&found), &found.version), (2, &receipt.version));
+
+    let version = receipt.version.as_deref();
+    client.publish_if("t", version, messages()).await.unwrap();
+    for version in [version, None] {
+        let refused = client.publish_if("t", version, messages()).await;
+        assert_eq!(
+            refused.unwrap_err().code(),
+            Some(ErrorCode::ConditionFailed)
+        );
+    }
 }

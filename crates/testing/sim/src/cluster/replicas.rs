@@ -15,6 +15,7 @@ mod groups;
 pub mod histories;
 mod history;
 mod in_sync;
+mod keys;
 pub(crate) mod late_writes;
 mod machine;
 mod mqtt;
@@ -71,6 +72,10 @@ pub struct Report {
     pub redriven: u64,
     /// Delayed messages whose cancellation was confirmed.
     pub cancelled: u64,
+    /// Conditional publishes whose condition did not hold.
+    pub conflicts: u64,
+    /// Lookups that were marked as possibly outdated.
+    pub outdated: u64,
     /// Transactions that had stored messages, and were never committed.
     pub aborted: u64,
     /// Batches that an edge node acknowledged while its uplink was cut.
@@ -101,6 +106,7 @@ pub enum Scenario {
     Access,
     Queues,
     Scheduled,
+    Keys,
     Transactions,
     Edge,
     Mqtt,
@@ -108,7 +114,7 @@ pub enum Scenario {
 }
 
 impl Scenario {
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 12] = [
         Self::Replicas,
         Self::Gossip,
         Self::Retries,
@@ -116,6 +122,7 @@ impl Scenario {
         Self::Access,
         Self::Queues,
         Self::Scheduled,
+        Self::Keys,
         Self::Transactions,
         Self::Edge,
         Self::Mqtt,
@@ -132,6 +139,7 @@ impl Scenario {
             Self::Access => "access",
             Self::Queues => "queues",
             Self::Scheduled => "scheduled",
+            Self::Keys => "keys",
             Self::Transactions => "transactions",
             Self::Edge => "edge",
             Self::Mqtt => "mqtt",
@@ -157,6 +165,7 @@ impl Scenario {
             Self::Access => access::live(world).await,
             Self::Queues => queues::live(world).await,
             Self::Scheduled => scheduled::live(world).await,
+            Self::Keys => keys::live(world, seed).await,
             Self::Transactions => transactions::live(world).await,
             Self::Mqtt => mqtt::live(world, seed).await,
             Self::Histories => histories::live(world, &histories::History::draw(seed)).await,

@@ -122,6 +122,18 @@ fn delayed_messages_survive_seeded_faults() {
 }
 
 #[test]
+fn lookups_and_conditions_survive_seeded_faults() {
+    let reports = run(Scenario::Keys, seeds(1, 100..108), 2);
+    let increments = sum(&reports, |it| it.acknowledged);
+    let conflicts = sum(&reports, |it| it.conflicts);
+    let outdated = sum(&reports, |it| it.outdated);
+    assert!(
+        increments > scaled(0, 300) && conflicts > scaled(0, 50) && outdated >= scaled(0, 1),
+        "{increments} {conflicts} {outdated}"
+    );
+}
+
+#[test]
 fn transactions_survive_seeded_faults() {
     let reports = run(Scenario::Transactions, seeds(1, 100..103), 1);
     let committed = sum(&reports, |it| it.acknowledged);

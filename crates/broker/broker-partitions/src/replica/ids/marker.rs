@@ -1,9 +1,10 @@
 //! Marks the batches that are deduplicated by message id.
 //!
-//! A marked batch has one uncompressed record, no producer id, and the bytes `ID` in the producer epoch field. Kafka
-//! ignores that field in a batch without a producer id. The marker distinguishes these batches from raw batches that
-//! merely carry the id header, and lets a replica skip all other batches without parsing a record. The base timestamp
-//! is the time at which a node accepted the message.
+//! A marked batch has one uncompressed record, or those of one conditional publish, which share the id of the first. It
+//! has no producer id, and the bytes `ID` in the producer epoch field. Kafka ignores that field in a batch without a
+//! producer id. The marker distinguishes these batches from raw batches that merely carry the id header, and lets a
+//! replica skip all other batches without parsing a record. The base timestamp is the time at which a node accepted the
+//! message.
 
 use std::ops::Range;
 
@@ -72,7 +73,7 @@ pub const fn accepted_at(header: &BatchHeader) -> Timestamp {
     header.base_timestamp
 }
 
-/// Marks a batch that holds one record with an id.
+/// Marks a batch whose first record has an id.
 pub fn mark(batch: &Batch) -> Result<Batch, BatchError> {
     with_epoch(batch, MARKER)
 }

@@ -17,7 +17,7 @@ use super::Hub;
 /// The request kinds that nodes send periodically to compare clocks.
 const CLOCK_REQUESTS: [u8; 2] = [14, 30];
 /// The request kinds that forward client requests: appends, reads and group requests.
-const CLIENT_REQUESTS: [u8; 9] = [1, 2, 3, 4, 5, 6, 7, 8, 80];
+const CLIENT_REQUESTS: [u8; 10] = [1, 2, 3, 4, 5, 6, 7, 8, 80, 165];
 /// Responses up to this size are never queued.
 const SMALL_BYTES: usize = 64 * 1024;
 

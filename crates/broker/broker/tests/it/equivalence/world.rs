@@ -145,7 +145,7 @@ impl World {
                 render!(resolved)
             }
             _ => {
-                let last = broker.last(&self.name).await;
+                let last = broker.last(&self.name).await.map(|it| it.record);
                 render!(last)
             }
         }

@@ -34,7 +34,7 @@ async fn requests_on_a_cut_link_are_repeated_and_nothing_is_stored_twice() {
     let receipt = cluster.send(through, "once").await.unwrap();
     assert_eq!((receipt.offset.get(), receipt.duplicate), (0, false));
     cluster.hub.reroute_answers(leader, 2);
-    let last = broker.last(&cluster.name).await.unwrap();
+    let last = broker.last(&cluster.name).await.unwrap().record;
     assert_eq!(texts(last.as_slice()), ["once"]);
     assert_eq!(cluster.read(leader).await, ["once"]);
 }

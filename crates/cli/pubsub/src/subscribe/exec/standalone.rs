@@ -11,7 +11,6 @@ use tokio::task::JoinSet;
 use super::queue::JobQueue;
 use super::source::{Demand, RECORDS_MAX};
 use crate::subscribe::TopicReader;
-use crate::subscribe::held_back::StallDetector;
 
 type PollResult = Result<PollAnswer<'static>, CallError>;
 
@@ -109,7 +108,7 @@ impl StandaloneSource {
             self.paused.complete(&mut answer)?;
             // The cursor may stand still only because topics are paused. Reset the stall detection, so that it does not
             // blame an open transaction.
-            reader.held_back = StallDetector::default();
+            reader.held_back.reset();
         }
         reader.on_poll(&mut answer)?;
 

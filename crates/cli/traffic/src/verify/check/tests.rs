@@ -38,6 +38,7 @@ fn received(
         headers: Default::default(),
         key_encoding: Default::default(),
         message_encoding: Default::default(),
+        version: None,
     }
 }
 

@@ -37,6 +37,10 @@
 //! | D2 | no delayed message arrives before its time, although one clock is wrong | `scheduled::ledger` |
 //! | D3 | no delayed message arrives if its cancellation was confirmed | `scheduled::ledger` |
 //! | D4 | delayed messages that wait together reach a partition in the order of their times | `scheduled::ledger` |
+//! | K1 | a current lookup is no older than any publish or current lookup that had ended before it began | `keys::ledger` |
+//! | K2 | one conditional publish at most succeeds for each version, and a refused one is never stored | `keys::ledger` |
+//! | K3 | a condition fails only if its key has a later record, unless the topic has changed | `keys::ledger` |
+//! | K4 | after faults stop, lookups are current, and conditional publishes succeed | `keys` |
 //! | T1 | no reader gets a message of a transaction that its client has not tried to commit | `transactions::ledger` |
 //! | T2 | readers get all messages of a transaction once, or none; all, if its commit was acknowledged | `transactions::ledger` |
 //! | T3 | a group that copies a topic in transactions writes each message exactly once | `transactions::ledger` |
@@ -66,6 +70,10 @@ pub(super) const H2: &str = "H2";
 pub(super) const H3: &str = "H3";
 pub(super) const H4: &str = "H4";
 pub(super) const H5: &str = "H5";
+pub(super) const K1: &str = "K1";
+pub(super) const K2: &str = "K2";
+pub(super) const K3: &str = "K3";
+pub(super) const K4: &str = "K4";
 pub(super) const L1: &str = "L1";
 pub(super) const L2: &str = "L2";
 pub(super) const L3: &str = "L3";

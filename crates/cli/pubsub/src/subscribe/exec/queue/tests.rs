@@ -69,6 +69,7 @@ fn messages(first: u64, keys: &str) -> Vec<(PartitionId, Message)> {
         headers: http_api::Headers::default(),
         key_encoding: Encoding::Utf8,
         message_encoding: Encoding::Utf8,
+        version: None,
     };
     let messages = (first..).zip(keys.chars()).map(message);
     messages.map(|it| (PARTITION, it)).collect()

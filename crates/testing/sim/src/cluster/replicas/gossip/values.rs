@@ -122,7 +122,7 @@ impl World {
         for (machine, broker) in brokers.iter().enumerate() {
             for (key, value) in &expected {
                 let found = broker.last_of_key(&values.topic.name, key).await;
-                let found = found.or_violate(N1)?.map(|it| Value::of(&it.record));
+                let found = found.or_violate(N1)?.record.map(|it| Value::of(&it.record));
                 ensure(found == Some(*value), N1, || {
                     format!("node {machine} has {found:?} for {key:?}, instead of {value:?}")
                 })?;
@@ -183,7 +183,9 @@ impl World {
             self.think(300).await;
             let key = self.draw_key();
             let look_up = async |it: Broker| it.last_of_key(&values.topic.name, &key).await;
-            if let Some(Ok(Some(found))) = self.request(look_up).await {
+            if let Some(Ok(lookup)) = self.request(look_up).await
+                && let Some(found) = lookup.record
+            {
                 values.note(&found);
             }
         }

@@ -84,7 +84,9 @@ impl Run<'_> {
         for key in KEYS {
             let found = broker.last_of_key(&self.name, &Bytes::from(key)).await;
             let found = found.map_err(|error| format!("a lookup fails: {error}"))?;
-            let number = found.and_then(|it| number_in(it.record.value.as_deref()));
+            let number = found
+                .record
+                .and_then(|it| number_in(it.record.value.as_deref()));
             self.compare_value(key, number, "value")?;
         }
         Ok(())

@@ -1,0 +1,172 @@
+//! A lookup sees every record that was acknowledged before it began, or names the partitions in which it may not.
+
+use std::time::Duration;
+
+use broker::{Acks, PollRequest, Publish, ReadStart};
+use futures_util::future::join_all;
+use model::{Mode, NodeId};
+use test_broker::until;
+use tokio::time::{Instant, sleep};
+
+use crate::calls::Calls as _;
+use crate::cluster::Hub;
+use crate::conditions::{leader_first, look_up, set, value_of};
+use crate::fixtures::{after, assert_code, assert_mentions, keyed, poll, texts};
+use crate::gossip::Reader;
+use crate::scheduled::{FULL, MEASUREMENT};
+
+#[tokio::test(start_paused = true)]
+async fn a_replaced_leader_marks_its_value_as_outdated() {
+    let (hub, nodes, name) = leader_first().await;
+    set(&nodes[0], &name, "old").await;
+    hub.set_down(nodes[0].id, true);
+    set(&nodes[1], &name, "new").await;
+
+    let found = look_up(&nodes[0], &name).await;
+    assert_eq!(texts(found.record.as_slice()), ["old"]);
+    assert_mentions(&found.unavailable[0].reason, "cannot confirm");
+    assert_code!(found.unless_outdated(), "cluster_unavailable");
+    assert_eq!(value_of(&nodes[2], &name).await.unwrap(), "new");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_with_an_old_catalog_finds_the_record_of_a_successor() {
+    let (hub, nodes, name) = leader_first().await;
+    set(&nodes[0], &name, "old").await;
+    hub.set_stale(nodes[2].id, true);
+    nodes[0].switch(&name, Mode::Gossip, None).await;
+    set(&nodes[0], &name, "new").await;
+
+    let found = look_up(&nodes[2], &name).await;
+    let is_current = texts(found.record.as_slice()) == ["new"];
+    assert!(is_current || !found.unavailable.is_empty(), "{found:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lookup_covers_a_record_that_only_the_leader_has_acknowledged() {
+    let (_hub, nodes, name) = leader_first().await;
+    set(&nodes[0], &name, "old").await;
+    nodes[1].store.hold();
+    let publish = Publish::new(&name, vec![keyed("k", "new")]);
+    nodes[0].publish(publish, Acks::Leader).await.unwrap();
+
+    let found = look_up(&nodes[2], &name).await;
+    assert_mentions(&found.unavailable[0].reason, "in-sync replicas");
+
+    let releasing = async {
+        sleep(Duration::from_millis(100)).await;
+        nodes[1].store.release();
+    };
+    let (value, ()) = tokio::join!(value_of(&nodes[2], &name), releasing);
+    assert_eq!(value.unwrap(), "new");
+}
+
+#[tokio::test(start_paused = true)]
+async fn concurrent_lookups_share_a_round_and_polls_need_none() {
+    let (hub, nodes, name) = leader_first().await;
+    set(&nodes[0], &name, "value").await;
+
+    let before = hub.catalog_reads();
+    nodes[1].poll_from(&name, ReadStart::Earliest).await;
+    assert_eq!(hub.catalog_reads(), before);
+
+    join_all((0..100).map(|_| value_of(&nodes[1], &name))).await;
+    let rounds = hub.catalog_reads() - before;
+    assert!((1..=2).contains(&rounds), "{rounds}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn every_gossip_node_finds_a_record_as_soon_as_it_is_acknowledged() {
+    let (_hub, nodes, name) = Hub::with_gossip_topic(4, 1).await;
+    for (number, writer) in nodes.iter().enumerate() {
+        set(writer, &name, &number.to_string()).await;
+        for reader in &nodes {
+            assert_eq!(value_of(reader, &name).await, Some(number.to_string()));
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_isolated_gossip_node_serves_its_value_and_says_that_it_is_isolated() {
+    let (hub, nodes, name) = Hub::with_gossip_topic(3, 3).await;
+    set(&nodes[0], &name, "old").await;
+    assert_eq!(value_of(&nodes[2], &name).await.unwrap(), "old");
+    hub.set_down(NodeId(2), true);
+    set(&nodes[0], &name, "new").await;
+
+    let started = Instant::now();
+    let found = look_up(&nodes[2], &name).await;
+    assert!(started.elapsed() < Duration::from_secs(2));
+    assert_eq!(texts(found.record.as_slice()), ["old"]);
+    assert_eq!(found.unavailable.len(), 2);
+    assert_mentions(&found.unavailable[0].reason, "isolated");
+
+    let found = look_up(&nodes[1], &name).await;
+    assert_eq!(found.unavailable.len(), 1);
+    assert_mentions(&found.unavailable[0].reason, "node 2 does not answer");
+
+    hub.set_down(NodeId(2), false);
+    let look = async || look_up(&nodes[2], &name).await;
+    let found = until(look, |it| it.unavailable.is_empty()).await;
+    assert_eq!(texts(found.record.as_slice()), ["new"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_gossip_node_serves_the_records_of_the_others() {
+    let (_hub, nodes, name) = Hub::with_gossip_topic(3, 3).await;
+    set(&nodes[0], &name, "old").await;
+    let mut reader = Reader::of(&nodes[2], &name, 1).await;
+    nodes[2].store.set_space(FULL);
+    sleep(MEASUREMENT).await;
+
+    set(&nodes[0], &name, "newer").await;
+    set(&nodes[1], &name, "newest").await;
+    assert_eq!(value_of(&nodes[2], &name).await.unwrap(), "newest");
+    let last = nodes[2].last(&name).await.unwrap();
+    assert_eq!(texts(last.record.as_slice()), ["newest"]);
+    reader.read_all(&nodes[2], &name, 3).await;
+
+    nodes[2].report_health();
+    sleep(MEASUREMENT).await;
+    set(&nodes[0], &name, "stored").await;
+    reader.read_all(&nodes[2], &name, 4).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_waiting_poll_on_any_full_node_gets_a_record_from_any_other_at_once() {
+    for full in 0..4 {
+        let (_hub, nodes, name) = Hub::with_gossip_topic(4, 4).await;
+        nodes[full].store.set_space(FULL);
+        sleep(MEASUREMENT).await;
+
+        let mut start = ReadStart::Earliest;
+        for writer in nodes.iter().filter(|it| it.id != nodes[full].id) {
+            let waiting = nodes[full].poll(PollRequest {
+                wait: Duration::from_secs(1),
+                ..poll(&name, start)
+            });
+            let (polled, ()) = tokio::join!(waiting, set(writer, &name, "new"));
+            let polled = polled.unwrap();
+            assert_eq!(texts(&polled.records), ["new"], "{full} from {}", writer.id);
+            start = after(&polled);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_poll_names_the_origin_log_whose_records_do_not_arrive() {
+    let (_hub, nodes, name) = Hub::with_gossip_topic(3, 3).await;
+    set(&nodes[0], &name, "old").await;
+    assert_eq!(value_of(&nodes[2], &name).await.unwrap(), "old");
+    nodes[2].store.hold();
+    set(&nodes[0], &name, "new").await;
+
+    let found = look_up(&nodes[2], &name).await;
+    assert_mentions(&found.unavailable[0].reason, "have not reached this node");
+    let stored = nodes[2].poll_from(&name, ReadStart::Earliest).await;
+    let polled = nodes[2].poll(poll(&name, after(&stored))).await;
+    assert_eq!(polled.unwrap().unavailable, found.unavailable);
+
+    nodes[2].store.release();
+    assert_eq!(value_of(&nodes[2], &name).await.unwrap(), "new");
+}
