@@ -55,7 +55,8 @@ impl Mqtt {
         if awaited.messages.as_ref() == Some(&messages) {
             return Ok(());
         }
-        until_arrived(&topic, &messages, awaited.messages.as_ref(), deadline).await;
+        self.until_arrived(&topic, &messages, awaited.messages.as_ref(), deadline)
+            .await;
 
         let mut copies = without_unresolved(&*self.end_of(&companion.name).await?);
         let mut visit = |record: Record| {
@@ -68,35 +69,39 @@ impl Mqtt {
         let from = search_start(&topic, awaited.messages.as_ref());
         self.scan(name, &from, Isolation::Uncommitted, &mut visit)
             .await?;
-        until_arrived(&companion, &copies, awaited.copies.as_ref(), deadline).await;
+        self.until_arrived(&companion, &copies, awaited.copies.as_ref(), deadline)
+            .await;
 
         awaited.messages = Some(messages);
         awaited.copies = Some(copies);
         Ok(())
     }
-}
 
-/// Waits until this node's replicas reach `wanted`, or until `deadline`. Does not wait again for offsets up to
-/// `awaited`, which an earlier replay has already waited for.
-async fn until_arrived(
-    topic: &Topic,
-    wanted: &Cursor,
-    awaited: Option<&Cursor>,
-    deadline: Instant,
-) {
-    if wanted.topic() != topic.id {
-        return;
-    }
+    /// Waits until this node's replicas reach `wanted`, or until `deadline`. Does not wait again for offsets up to
+    /// `awaited`, which an earlier replay has already waited for.
+    async fn until_arrived(
+        &self,
+        topic: &Topic,
+        wanted: &Cursor,
+        awaited: Option<&Cursor>,
+        deadline: Instant,
+    ) {
+        if wanted.topic() != topic.id {
+            return;
+        }
 
-    let awaited = awaited.filter(|it| it.topic() == topic.id);
-    let is_on_its_way = |&(index, end): &(_, Offset)| {
-        let stored = topic.replica(index).map(|it| it.end());
-        let given_up = awaited.and_then(|it| it.position(index));
-        stored.max(given_up).unwrap_or_default() < end
-    };
+        let awaited = awaited.filter(|it| it.topic() == topic.id);
+        let is_on_its_way = |&(index, end): &(_, Offset)| {
+            let stored = topic.replica(index).map(|it| it.end());
+            let given_up = awaited.and_then(|it| it.position(index));
+            // A message from around a change of the topic may name a copy in a predecessor, below this log's first offset.
+            let span = self.topics.span(topic, index);
+            span.raise(stored.max(given_up).unwrap_or_default()) < end
+        };
 
-    while wanted.positions().iter().any(is_on_its_way) && Instant::now() < deadline {
-        sleep(CHECK_INTERVAL).await;
+        while wanted.positions().iter().any(is_on_its_way) && Instant::now() < deadline {
+            sleep(CHECK_INTERVAL).await;
+        }
     }
 }
 
