@@ -2,26 +2,27 @@
  * A code of the server. Each has a page in docs/errors, and later releases may add others.
  * @typedef {(
  *   "body_incomplete" | "body_timeout" | "body_too_large" | "busy" | "cluster_unavailable" | "commit_conflict" |
- *   "commit_failed" | "coordinator_unavailable" | "cross_origin" | "damaged" | "disk_full" | "empty_publish" |
- *   "forbidden_host" | "foreign_cursor" | "group_not_empty" | "id_reused" | "internal_error" | "invalid_batch" |
- *   "invalid_cursor" | "invalid_from" | "invalid_group_name" | "invalid_host" | "invalid_json" | "invalid_lease" |
- *   "invalid_node_id" | "invalid_partitions" | "invalid_path" | "invalid_query" | "invalid_replication_factor" |
- *   "invalid_request" | "invalid_session_timeout" | "invalid_setting" | "invalid_topic_name" | "json_too_deep" |
- *   "last_user" | "leader_unavailable" | "lease_lost" | "limit_reached" | "message_too_large" | "method_not_allowed"
- *   | "mode_not_available" | "no_place" | "node_in_use" | "not_a_member" | "not_authenticated" | "not_authorized" |
- *   "not_found" | "not_registered" | "offset_out_of_range" | "out_of_order_sequence" | "outcome_unknown" |
- *   "partly_published" | "producer_fenced" | "read_failed" | "rebalanced" | "reserved_name" | "shutting_down" |
- *   "store_stopped" | "tls_required" | "token_exists" | "too_many_connections" | "too_many_logins" |
- *   "too_many_partitions" | "too_many_topics" | "topic_changed" | "topic_exists" | "topic_full" | "topic_replaced" |
- *   "undecodable" | "unknown_group" | "unknown_issuer" | "unknown_message" | "unknown_node" | "unknown_partition" |
- *   "unknown_rule" | "unknown_token" | "unknown_topic" | "unknown_user" | "unsupported_media_type" |
- *   "unsupported_transfer_coding" | "user_exists" | "websocket_required" | "wrong_group_kind" | "wrong_topic"
+ *   "commit_failed" | "condition_failed" | "coordinator_unavailable" | "cross_origin" | "damaged" | "disk_full" |
+ *   "empty_publish" | "forbidden_host" | "foreign_cursor" | "group_not_empty" | "id_reused" | "internal_error" |
+ *   "invalid_batch" | "invalid_cursor" | "invalid_from" | "invalid_group_name" | "invalid_host" | "invalid_json" |
+ *   "invalid_lease" | "invalid_node_id" | "invalid_partitions" | "invalid_path" | "invalid_query" |
+ *   "invalid_replication_factor" | "invalid_request" | "invalid_session_timeout" | "invalid_setting" |
+ *   "invalid_topic_name" | "json_too_deep" | "last_user" | "leader_unavailable" | "lease_lost" | "limit_reached" |
+ *   "message_too_large" | "method_not_allowed" | "mode_not_available" | "no_place" | "node_in_use" | "not_a_member" |
+ *   "not_authenticated" | "not_authorized" | "not_found" | "not_registered" | "offset_out_of_range" |
+ *   "out_of_order_sequence" | "outcome_unknown" | "partly_published" | "producer_fenced" | "read_failed" |
+ *   "rebalanced" | "reserved_name" | "shutting_down" | "store_stopped" | "tls_required" | "token_exists" |
+ *   "too_many_connections" | "too_many_logins" | "too_many_partitions" | "too_many_topics" | "topic_changed" |
+ *   "topic_exists" | "topic_full" | "topic_replaced" | "undecodable" | "unknown_group" | "unknown_issuer" |
+ *   "unknown_message" | "unknown_node" | "unknown_partition" | "unknown_rule" | "unknown_token" | "unknown_topic" |
+ *   "unknown_user" | "unsupported_media_type" | "unsupported_transfer_coding" | "user_exists" | "websocket_required" |
+ *   "wrong_group_kind" | "wrong_topic"
  * )} ServerCode
  */
 
 /**
  * A code of the server, or one of the client itself.
- * @typedef {ServerCode | "unreachable" | "invalid_response" | "untrusted_certificate" | "token_unavailable" | "timeout" | "rejected" | "gap"} ErrorCode
+ * @typedef {ServerCode | "unreachable" | "invalid_response" | "untrusted_certificate" | "token_unavailable" | "timeout" | "rejected" | "gap" | "outdated"} ErrorCode
  */
 
 /** A failure of Hark, or of the connection to it. Compare `code`; the message is for people. */
@@ -58,7 +59,7 @@ export class NotFoundError extends HarkError {
 	name = "NotFoundError";
 }
 
-/** The request conflicts with the state of Hark, as with a lost lease or a reused id. */
+/** The request conflicts with the state of Hark, as with a failed condition, a lost lease or a reused id. */
 export class ConflictError extends HarkError {
 	/** @override */
 	name = "ConflictError";
@@ -116,7 +117,7 @@ export function parseJson(text) {
 function classOf(status) {
 	if (status === 401 || status === 403) return AuthError;
 	if (status === 404) return NotFoundError;
-	if (status === 409) return ConflictError;
+	if (status === 409 || status === 412) return ConflictError;
 	const isTransient = status >= 500 || status === 408 || status === 429;
 	return isTransient ? UnavailableError : InvalidError;
 }

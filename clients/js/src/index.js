@@ -1,8 +1,9 @@
 // The client of Hark for Node and browsers. The manual is docs/javascript.md.
 
-import { Connection, topicPath } from "./connection.js";
+import { Connection } from "./connection.js";
 import { Consumer } from "./consumer.js";
 import { HarkError, InvalidError, TimeoutError } from "./errors.js";
+import { last, publishIf } from "./keys.js";
 import { Message, checkOptions, randomId, toWire } from "./message.js";
 import { Producer } from "./producer.js";
 import { TIMER_MAX_MS, childOf } from "./signals.js";
@@ -25,6 +26,9 @@ export { Message, Producer, Reject, Subscription, Transaction };
 /** @typedef {import("./connection.js").ConnectionOptions & import("./login.js").LoginOptions} HarkOptions */
 /** @typedef {import("./consumer.js").ConsumeOptions} ConsumeOptions */
 /** @typedef {import("./errors.js").ErrorCode} ErrorCode */
+/** @typedef {import("./keys.js").ConditionalReceipt} ConditionalReceipt */
+/** @typedef {import("./keys.js").LastOptions} LastOptions */
+/** @typedef {import("./keys.js").PublishIfOptions} PublishIfOptions */
 /** @typedef {import("./message.js").Gap} Gap */
 /** @typedef {import("./message.js").MessageOptions} MessageOptions */
 /** @typedef {import("./subscription.js").SubscribeOptions} SubscribeOptions */
@@ -41,6 +45,7 @@ export { Message, Producer, Reject, Subscription, Transaction };
  * @property {number} [offset]
  * @property {number} [timestamp]
  * @property {boolean} [duplicate] True if an earlier request had stored the message.
+ * @property {string} [version] The version of a message with a key, for `publishIf`. Absent in a transaction.
  * @property {string} [id] The id of a delayed message.
  * @property {number} [deliver_at] The time at which a delayed message is due.
  */
@@ -85,6 +90,17 @@ export class Hark {
 		const { id, delayMs, signal } = options;
 		const body = { ...toWire(topic, value, options), id: id ?? randomId(), delay_ms: delayMs };
 		return this.#connection.request("/publish", body, { signal });
+	}
+
+	/**
+	 * Publishes all values if the key's newest message has `version`. Otherwise it publishes none, and throws `ConflictError`.
+	 * @param {string} topic
+	 * @param {unknown[]} values
+	 * @param {PublishIfOptions} options
+	 * @returns {Promise<ConditionalReceipt>}
+	 */
+	async publishIf(topic, values, options) {
+		return publishIf(this.#connection, topic, values, options);
 	}
 
 	/**
@@ -204,14 +220,11 @@ export class Hark {
 	/**
 	 * Returns the newest message of a topic or of a key. Returns `null` if there is none, or it is a tombstone.
 	 * @param {string} topic
-	 * @param {{key?: string, signal?: AbortSignal}} [options]
+	 * @param {LastOptions} [options]
 	 * @returns {Promise<Message | null>}
 	 */
 	async last(topic, options = {}) {
-		checkOptions(options, "key signal");
-		const { key, signal } = options;
-		const { record } = await this.#connection.request(topicPath(topic, "last", { key }), undefined, { signal });
-		return record && record.message !== null ? new Message(topic, record) : null;
+		return last(this.#connection, topic, options);
 	}
 
 	/**

@@ -15,6 +15,7 @@
  * @property {string | null} message
  * @property {string} [message_encoding]
  * @property {Record<string, WireHeader | WireHeader[]>} headers
+ * @property {string} [version]
  */
 /**
  * Offsets that can no longer be read; `to` is exclusive.
@@ -42,6 +43,8 @@ export class Message {
 		/** Milliseconds since 1970. */
 		this.timestamp = record.timestamp;
 		this.key = record.key === null ? null : textOf(record.key, record.key_encoding);
+		/** The version of a message with a key, for `publishIf`. */
+		this.version = record.version;
 		this.text = textOf(record.message ?? "", record.message_encoding);
 		/** True if the message deletes its key. Its data is then empty. */
 		this.isTombstone = record.message === null;

@@ -1,6 +1,9 @@
 /** @typedef {import("./connection.js").ConnectionOptions & import("./login.js").LoginOptions} HarkOptions */
 /** @typedef {import("./consumer.js").ConsumeOptions} ConsumeOptions */
 /** @typedef {import("./errors.js").ErrorCode} ErrorCode */
+/** @typedef {import("./keys.js").ConditionalReceipt} ConditionalReceipt */
+/** @typedef {import("./keys.js").LastOptions} LastOptions */
+/** @typedef {import("./keys.js").PublishIfOptions} PublishIfOptions */
 /** @typedef {import("./message.js").Gap} Gap */
 /** @typedef {import("./message.js").MessageOptions} MessageOptions */
 /** @typedef {import("./subscription.js").SubscribeOptions} SubscribeOptions */
@@ -17,6 +20,7 @@
  * @property {number} [offset]
  * @property {number} [timestamp]
  * @property {boolean} [duplicate] True if an earlier request had stored the message.
+ * @property {string} [version] The version of a message with a key, for `publishIf`. Absent in a transaction.
  * @property {string} [id] The id of a delayed message.
  * @property {number} [deliver_at] The time at which a delayed message is due.
  */
@@ -35,6 +39,14 @@ export class Hark {
      * @returns {Promise<Receipt>}
      */
     publish(topic: string, value: unknown, options?: PublishOptions): Promise<Receipt>;
+    /**
+     * Publishes all values if the key's newest message has `version`. Otherwise it publishes none, and throws `ConflictError`.
+     * @param {string} topic
+     * @param {unknown[]} values
+     * @param {PublishIfOptions} options
+     * @returns {Promise<ConditionalReceipt>}
+     */
+    publishIf(topic: string, values: unknown[], options: PublishIfOptions): Promise<ConditionalReceipt>;
     /**
      * Returns a producer, which publishes many messages in batches.
      * @param {string} topic
@@ -90,13 +102,10 @@ export class Hark {
     /**
      * Returns the newest message of a topic or of a key. Returns `null` if there is none, or it is a tombstone.
      * @param {string} topic
-     * @param {{key?: string, signal?: AbortSignal}} [options]
+     * @param {LastOptions} [options]
      * @returns {Promise<Message | null>}
      */
-    last(topic: string, options?: {
-        key?: string;
-        signal?: AbortSignal;
-    }): Promise<Message | null>;
+    last(topic: string, options?: LastOptions): Promise<Message | null>;
     /**
      * Publishes the messages that `body` adds, and finishes their input, all or nothing. If `body` throws, nothing is sent.
      * @param {(transaction: Transaction) => unknown} body
@@ -112,6 +121,9 @@ export class Hark {
 export type HarkOptions = import("./connection.js").ConnectionOptions & import("./login.js").LoginOptions;
 export type ConsumeOptions = import("./consumer.js").ConsumeOptions;
 export type ErrorCode = import("./errors.js").ErrorCode;
+export type ConditionalReceipt = import("./keys.js").ConditionalReceipt;
+export type LastOptions = import("./keys.js").LastOptions;
+export type PublishIfOptions = import("./keys.js").PublishIfOptions;
 export type Gap = import("./message.js").Gap;
 export type MessageOptions = import("./message.js").MessageOptions;
 export type SubscribeOptions = import("./subscription.js").SubscribeOptions;
@@ -142,6 +154,10 @@ export type Receipt = {
      * True if an earlier request had stored the message.
      */
     duplicate?: boolean | undefined;
+    /**
+     * The version of a message with a key, for `publishIf`. Absent in a transaction.
+     */
+    version?: string | undefined;
     /**
      * The id of a delayed message.
      */

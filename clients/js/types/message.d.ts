@@ -36,6 +36,8 @@ export class Message {
     /** Milliseconds since 1970. */
     timestamp: number;
     key: string | null;
+    /** The version of a message with a key, for `publishIf`. */
+    version: string | undefined;
     text: string;
     /** True if the message deletes its key. Its data is then empty. */
     isTombstone: boolean;
@@ -82,6 +84,7 @@ export type WireRecord = {
     message: string | null;
     message_encoding?: string | undefined;
     headers: Record<string, WireHeader | WireHeader[]>;
+    version?: string | undefined;
 };
 /**
  * Offsets that can no longer be read; `to` is exclusive.

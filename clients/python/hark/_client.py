@@ -7,10 +7,11 @@ from typing import Concatenate, ParamSpec, TypeVar
 
 from ._errors import InvalidError, Reject, UnavailableError
 from ._groups import Member
+from ._keys import last, publish_if
 from ._messages import Gap, Headers, Job, Key, Message, Receipt, to_json
 from ._publishing import AsyncProducer, AsyncTransaction, Producer, Transaction
 from ._queues import Worker
-from ._reading import AsyncSubscription, Subscription, last
+from ._reading import AsyncSubscription, Subscription
 from ._runtime import AsyncRuntime, BlockingRuntime, Runtime, log, run
 from ._transport import Authority, Login, Request, Transport, locate, milliseconds, time_limit
 
@@ -73,6 +74,21 @@ class AsyncHark(Client):
         fields |= {"id": uuid.uuid4().hex if id is None else id, "delay_ms": milliseconds(delay)}
         return Receipt._parse(await self._transport.call(Request("/publish", fields)))
 
+    async def publish_if(
+        self: Client,
+        topic: str,
+        *values: object,
+        key: str | bytes,
+        version: str | None,
+        headers: Headers = None,
+        id: str | None = None,
+    ) -> Receipt:
+        """Publishes all values if the key's newest message has `version`, or with None if the key has no value.
+
+        Otherwise it publishes none, and raises ConflictError. Returns the receipt of the last value.
+        """
+        return await publish_if(self._transport, topic, values, key, version, headers, id)
+
     def producer(self: Client, topic: str) -> AsyncProducer:
         """Returns a producer for many messages. Use it as a context manager."""
         return AsyncProducer(self._transport, topic)
@@ -100,9 +116,12 @@ class AsyncHark(Client):
         position = {"from": str(start)} if cursor is None else {"cursor": cursor}
         return AsyncSubscription(self._transport, topics, position, {"key": key, "key_prefix": key_prefix}, timeout, on_gap)
 
-    async def last(self: Client, topic: str, *, key: str | None = None) -> Message | None:
-        """Returns the newest message of the topic, or of a key. Returns None also if that is a tombstone."""
-        return await last(self._transport, topic, key)
+    async def last(self: Client, topic: str, *, key: str | None = None, require_current: bool = False) -> Message | None:
+        """Returns the newest message of the topic, or of a key. Returns None also if that is a tombstone.
+
+        If the node cannot rule out a newer message, this logs a warning. With `require_current`, it retries instead.
+        """
+        return await last(self._transport, topic, key, require_current)
 
     async def consume(
         self: Client,
@@ -207,6 +226,7 @@ class Hark(Client):
     _runtime_class = BlockingRuntime
 
     publish = _blocking(AsyncHark.publish, run)
+    publish_if = _blocking(AsyncHark.publish_if, run)
     producer = _blocking(AsyncHark.producer, Producer)
     subscribe = _blocking(AsyncHark.subscribe, Subscription)
     last = _blocking(AsyncHark.last, run)

@@ -44,4 +44,6 @@ class Reject(Exception):
 def error_class(status: int) -> type[HarkError]:
     if status >= 500 or status in (408, 429):
         return UnavailableError
-    return {401: AuthError, 403: AuthError, 404: NotFoundError, 409: ConflictError}.get(status, InvalidError)
+    if status in (409, 412):
+        return ConflictError
+    return {401: AuthError, 403: AuthError, 404: NotFoundError}.get(status, InvalidError)

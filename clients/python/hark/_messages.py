@@ -26,6 +26,8 @@ class Receipt:
     duplicate: bool = False
     id: str | None = None
     deliver_at: int | None = None
+    # The version of a message with a key, for `publish_if`. Not set in a transaction.
+    version: str | None = None
 
     @staticmethod
     def _parse(answer: Json) -> "Receipt":
@@ -53,6 +55,8 @@ class Message:
         # Milliseconds since 1970.
         self.timestamp: int = record["timestamp"]
         self.key = _field(record, "key")
+        # The version of a message with a key, for `publish_if`.
+        self.version: str | None = record.get("version")
         self.headers: dict[str, Any] = {name: _header(value) for name, value in record["headers"].items()}
         # Whether the message deletes its key. Its data is then empty.
         self.is_tombstone: bool = record["message"] is None

@@ -1,11 +1,10 @@
-"""Subscriptions, and the newest message."""
+"""Subscriptions."""
 
 import math
 import time
 from collections import deque
 from collections.abc import Callable, Generator, Sequence
 from typing import Any
-from urllib.parse import quote
 
 from ._errors import TimedOutError, UnavailableError
 from ._formats import Cursor
@@ -187,9 +186,3 @@ class Subscription:
             return run(self._messages.__anext__())
         except StopAsyncIteration:
             raise StopIteration from None
-
-
-async def last(transport: Transport, topic: str, key: str | None) -> Message | None:
-    answer = await transport.call(Request(f"/topics/{quote(topic, safe='')}/last", query={"key": key}))
-    record = answer["record"]
-    return Message(topic, record) if record and record["message"] is not None else None

@@ -51,7 +51,7 @@ class Request:
         headers = self.headers | ({"authorization": authorization} if authorization else {})
         body = self.body
         if body is not None:
-            headers["content-type"] = "application/octet-stream" if isinstance(body, bytes) else "application/json"
+            headers.setdefault("content-type", "application/octet-stream" if isinstance(body, bytes) else "application/json")
         if isinstance(body, dict):
             body = json.dumps(present(body), ensure_ascii=False).encode()
 

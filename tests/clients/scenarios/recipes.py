@@ -5,7 +5,7 @@ import shutil
 from tests.harktest.http import request
 from tests.harktest.options import ROOT
 from tests.harktest.ports import free_address
-from tests.harktest.waiting import NotYet, until
+from tests.harktest.waiting import NotYet, expect, until
 
 from .driver import PYTHON
 from .program import Program
@@ -34,17 +34,17 @@ class Recipes:
 
 
 @scenario(drivers=["python"])
-def all_four_work_in_python(scene: Scene) -> None:
+def all_work_in_python(scene: Scene) -> None:
     run_all(Recipes(scene, "python"))
 
 
 @scenario(drivers=["node"])
-def all_four_work_in_javascript(scene: Scene) -> None:
+def all_work_in_javascript(scene: Scene) -> None:
     run_all(Recipes(scene, "js"))
 
 
 def run_all(recipes: Recipes) -> None:
-    for recipe in worker, chat, request_and_reply, webhook:
+    for recipe in worker, chat, request_and_reply, webhook, counter, account, lock:
         recipe(recipes)
 
 
@@ -97,3 +97,33 @@ def webhook(recipes: Recipes) -> None:
     recipes.hark('pub orders {"id":1}')
     recipes.hark(f"sub orders --queue shop --post http://{address} --webhook-secret-file webhook.secret --count 1")
     receiver.prints("order 1")
+
+
+def counter(recipes: Recipes) -> None:
+    recipes.hark("topic create counters --cleanup compact")
+    programs = [recipes.start("counter", "visits") for _ in range(4)]
+    expect(sorted(it.ends().lines[0] for it in programs), ["1", "2", "3", "4"], "the counts")
+
+
+def account(recipes: Recipes) -> None:
+    recipes.hark("topic create accounts")
+    recipes.start("account", "ann", "100").prints("the balance is 100")
+    withdrawals = [recipes.start("account", "ann", "-60") for _ in range(3)]
+    outcomes = sorted(it.ends().lines[0] for it in withdrawals)
+    expect(outcomes, ["refused: the balance is 39"] * 2 + ["the balance is 39"], "the outcomes")
+
+
+def lock(recipes: Recipes) -> None:
+    for topic in "locks", "documents":
+        recipes.hark(f"topic create {topic} --cleanup compact")
+    stalled = recipes.start("lock", "report", "0.2")
+    stalled.prints("locked with token 1")
+    holder = recipes.start("lock", "report", "600")
+    holder.prints("locked with token 2")
+    waiting = recipes.start("lock", "report", "600")
+
+    for program, outcome in (holder, "saved"), (stalled, "fenced"):
+        program.send(f"the text that is {outcome}")
+        program.prints(outcome)
+        program.ends()
+    waiting.prints("locked with token 3")

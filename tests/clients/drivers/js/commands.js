@@ -41,10 +41,14 @@ function connect({ servers, token, tokens, user, password, timeout_ms, retry_for
 const OPERATIONS = {
 	async publish(hark, { topic, messages, pause_ms }, emit) {
 		for (const it of messages) {
-			const { partition, offset, duplicate = false } = await hark.publish(topic, valueOf(it), optionsOf(it));
-			emit("receipt", { partition: partition ?? null, offset: offset ?? null, duplicate });
+			const { partition, offset, version, duplicate = false } = await hark.publish(topic, valueOf(it), optionsOf(it));
+			emit("receipt", { partition: partition ?? null, offset: offset ?? null, version, duplicate });
 			if (pause_ms) await sleep(pause_ms);
 		}
+	},
+
+	async publish_if(hark, { topic, messages, key, version }, emit) {
+		emit("receipt", await hark.publishIf(topic, messages.map(valueOf), { key, version }));
 	},
 
 	async produce(hark, { topic, messages, pause_ms }) {
@@ -88,8 +92,8 @@ const OPERATIONS = {
 		await hark.respond(topic, increment, { signal });
 	},
 
-	async last(hark, { topic, key }, emit) {
-		const message = await hark.last(topic, { key });
+	async last(hark, { topic, key, require_current }, emit) {
+		const message = await hark.last(topic, { key, requireCurrent: require_current });
 		if (message) emit("message", fieldsOf(message));
 	},
 
@@ -118,10 +122,10 @@ const handler = (hark, finish, output, emit) => async (/** @type {Message & {att
 
 /** @param {Message & {cursor?: string, attempt?: number}} message */
 function fieldsOf(message) {
-	const { topic, partition, offset, key, headers, cursor, attempt } = message;
+	const { topic, partition, offset, key, headers, cursor, attempt, version } = message;
 	const hex = Array.from(message.data, (byte) => byte.toString(16).padStart(2, "0")).join("");
 	const text = message.record.message_encoding === "base64" ? null : message.text;
-	return { topic, partition, offset, key, hex, text, headers, cursor, attempt };
+	return { topic, partition, offset, key, hex, text, headers, cursor, attempt, version };
 }
 
 /** @param {Fields} message */

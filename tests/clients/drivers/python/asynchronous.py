@@ -42,6 +42,9 @@ async def perform(hark: AsyncHark, command: Command) -> None:
             for it in command.messages():
                 command.report_receipt(await hark.publish(topic, **it))
                 await asyncio.sleep(command.pause)
+        case "publish_if":
+            values = [it["value"] for it in command.messages()]
+            command.report_receipt(await hark.publish_if(topic, *values, key=command["key"], version=command.get("version")))
         case "produce":
             async with hark.producer(topic) as producer:
                 for it in command.messages():
@@ -66,7 +69,7 @@ async def perform(hark: AsyncHark, command: Command) -> None:
         case "respond":
             await hark.respond(topic, command.reply)
         case "last":
-            if newest := await hark.last(topic, **command.options("key")):
+            if newest := await hark.last(topic, **command.options("key", "require_current")):
                 command.report_message(newest)
         case "transaction":
             async with hark.transaction() as transaction:

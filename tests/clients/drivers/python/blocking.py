@@ -40,6 +40,9 @@ def perform(hark: Hark, command: Command) -> None:
             for it in command.messages():
                 command.report_receipt(hark.publish(topic, **it))
                 time.sleep(command.pause)
+        case "publish_if":
+            values = [it["value"] for it in command.messages()]
+            command.report_receipt(hark.publish_if(topic, *values, key=command["key"], version=command.get("version")))
         case "produce":
             with hark.producer(topic) as producer:
                 for it in command.messages():
@@ -64,7 +67,7 @@ def perform(hark: Hark, command: Command) -> None:
         case "respond":
             hark.respond(topic, command.reply)
         case "last":
-            if newest := hark.last(topic, **command.options("key")):
+            if newest := hark.last(topic, **command.options("key", "require_current")):
                 command.report_message(newest)
         case "transaction":
             with hark.transaction() as transaction:

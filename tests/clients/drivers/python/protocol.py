@@ -58,7 +58,7 @@ class Command(dict[str, Any]):
         write({"id": self["id"], "event": event, **fields})
 
     def report_receipt(self, receipt: Receipt) -> None:
-        self.report("receipt", partition=receipt.partition, offset=receipt.offset, duplicate=receipt.duplicate)
+        self.report("receipt", **{name: getattr(receipt, name) for name in ("partition", "offset", "version", "duplicate")})
 
     def report_gap(self, gap: Gap) -> None:
         self.report("gap", partition=gap.partition, to=gap.end, reason=gap.reason, **{"from": gap.start})
@@ -69,7 +69,7 @@ class Command(dict[str, Any]):
         except UnicodeDecodeError:
             text = None
         fields = {name: getattr(message, name, None) for name in ("topic", "partition", "offset", "key", "headers", "attempt")}
-        self.report("message", text=text, hex=message.data.hex(), cursor=message.cursor, **fields)
+        self.report("message", text=text, hex=message.data.hex(), cursor=message.cursor, version=message.version, **fields)
 
     def report_error(self, error: Exception) -> None:
         code = error.code if isinstance(error, HarkError) else None

@@ -1,0 +1,63 @@
+/** @typedef {import("./connection.js").Connection} Connection */
+/**
+ * @typedef {object} LastOptions
+ * @property {string} [key]
+ * @property {boolean} [requireCurrent] Retries while the node cannot rule out a newer message, instead of telling `onError`.
+ * @property {AbortSignal} [signal]
+ */
+/**
+ * @typedef {object} PublishIfOptions
+ * @property {import("./message.js").Key} key
+ * @property {string | null | undefined} version That of the key's newest message. Without one, the key must have no value.
+ * @property {import("./message.js").MessageOptions["headers"]} [headers]
+ * @property {string} [id]
+ * @property {AbortSignal} [signal]
+ */
+/**
+ * The place and the version of the last message of a conditional publish.
+ * @typedef {{topic: string, partition: number, offset: number, version: string, duplicate: boolean}} ConditionalReceipt
+ */
+/**
+ * @param {Connection} connection
+ * @param {string} topic
+ * @param {LastOptions} options
+ */
+export function last(connection: Connection, topic: string, options: LastOptions): Promise<Message | null>;
+/**
+ * @param {Connection} connection
+ * @param {string} topic
+ * @param {unknown[]} values
+ * @param {PublishIfOptions} options
+ * @returns {Promise<ConditionalReceipt>}
+ */
+export function publishIf(connection: Connection, topic: string, values: unknown[], options: PublishIfOptions): Promise<ConditionalReceipt>;
+export type Connection = import("./connection.js").Connection;
+export type LastOptions = {
+    key?: string | undefined;
+    /**
+     * Retries while the node cannot rule out a newer message, instead of telling `onError`.
+     */
+    requireCurrent?: boolean | undefined;
+    signal?: AbortSignal | undefined;
+};
+export type PublishIfOptions = {
+    key: import("./message.js").Key;
+    /**
+     * That of the key's newest message. Without one, the key must have no value.
+     */
+    version: string | null | undefined;
+    headers?: import("./message.js").MessageOptions["headers"];
+    id?: string | undefined;
+    signal?: AbortSignal | undefined;
+};
+/**
+ * The place and the version of the last message of a conditional publish.
+ */
+export type ConditionalReceipt = {
+    topic: string;
+    partition: number;
+    offset: number;
+    version: string;
+    duplicate: boolean;
+};
+import { Message } from "./message.js";
