@@ -93,7 +93,7 @@ impl Script {
     }
 }
 
-/// Reads a file without its indentation, its empty lines, and the comments that fill whole lines.
+/// Reads a file without its indentation, its empty lines, its type annotations, and the comments that fill whole lines.
 fn read(path: &Path) -> Result<String> {
     let mut kept = String::new();
     let mut is_in_comment = false;
@@ -104,10 +104,22 @@ fn read(path: &Path) -> Result<String> {
             line = end.map_or("", |(_, code)| code.trim());
         }
         if !line.is_empty() && !line.starts_with("//") {
-            writeln!(kept, "{line}")?;
+            writeln!(kept, "{}", without_annotations(line))?;
         }
     }
     Ok(kept)
+}
+
+/// Removes the JSDoc comments within a line.
+fn without_annotations(mut line: &str) -> String {
+    let mut code = String::new();
+    while let Some((before, comment)) = line.split_once("/** @")
+        && let Some((_, after)) = comment.split_once("*/ ")
+    {
+        code += before;
+        line = after;
+    }
+    code + line
 }
 
 /// Removes the line breaks after opening brackets and separators. A line that may end in a comment keeps its line

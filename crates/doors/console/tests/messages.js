@@ -10,7 +10,7 @@ const range = (from, to) => Array.from({ length: Math.abs(to - from) + 1 }, (_, 
 /** @param {string} name */
 const createTopic = (name, partitions = 1) => api("POST /admin/topics", { name, partitions });
 /** @param {Api.Message | undefined} record */
-const content = (record) => ({ ...record, offset: 0, timestamp: 0 });
+const content = (record) => ({ ...record, offset: 0, timestamp: 0, version: "" });
 
 scenario("a browser at / publishes a first message and sees messages arrive", async (page) => {
 	await page.goto("/");
@@ -70,6 +70,28 @@ scenario("following shows whole bursts, pauses, and keeps few rows of a flood", 
 	const oldest = Number((await column(page, "Messages", "Message")).at(-1));
 	await press(page, "Older");
 	await seesColumn(page, "Messages", "Message", range(oldest - 1, oldest - 50));
+});
+
+scenario("a compacted topic is a table of its keys, which follows changes", async (page) => {
+	await api("POST /admin/topics", { name: "prices", partitions: 3, config: { cleanup: "compact" } });
+	/** @param {string | null} key @param {string | null} message */
+	const set = (key, message) => api("POST /publish", { topic: "prices", key, message });
+	await publishMany("prices", 2500, (n) => ({ key: ["tea", "rice", "teapot"][n % 3], message: `${n}` }));
+	await set(null, "without a key");
+	await set(MARKUP, "markup");
+
+	await page.goto("/ui/#/topics/prices");
+	await follow(page, "Keys");
+	await seesColumn(page, "Keys", "Key", [MARKUP, "rice", "tea", "teapot"]);
+	await audit(page);
+	await set(MARKUP, null);
+	await set("rice", "new");
+	await seesColumn(page, "Keys", "Value", ["new", "2499", "2498"]);
+
+	await fill(page, { "Key prefix": "tea" });
+	await seesColumn(page, "Keys", "Key", ["tea", "teapot"]);
+	await follow(page, "teapot");
+	await sees(page, "Edit and republish");
 });
 
 scenario("search finds keys, headers and bodies, and has an address", async (page) => {

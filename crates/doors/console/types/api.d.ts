@@ -37,6 +37,7 @@ declare namespace Api {
 	type Browse = QueryOf<"/topics/{topic}/browse">;
 	type Page = Get<"/topics/{topic}/browse">;
 	type Message = Page["records"][number];
+	type Polled = Schemas["PollAnswer"];
 	type Headers = Schemas["Headers"];
 	type Publish = Schemas["PublishRequest"];
 	type Receipt = Schemas["Receipt"] | Schemas["ScheduleReceipt"];

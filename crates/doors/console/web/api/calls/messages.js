@@ -24,6 +24,17 @@ export function getMessage(topic, position, truncate) {
 	return browse(topic, { partition, from, max: 1, truncate, subscribe: false });
 }
 
+/**
+ * Polls for the newest value of each key, and with a cursor for the changes since.
+ * @param {string} topic @param {string | undefined} prefix @param {string} [cursor] @returns {Call<Api.Polled>}
+ */
+export const pollValues = (topic, prefix, cursor) => ({
+	method: "POST",
+	path: "poll",
+	body: { topic, key_prefix: prefix, max: 1000, timeout_ms: 1000, ...(cursor ? { cursor } : { from: "last-per-key" }) },
+	hark: { name: "sub", args: [topic], options: { from: "last-per-key", "key-prefix": prefix, json: true } },
+});
+
 /** @param {string} topics Names and patterns, separated by commas. @param {{partition?: Scalar, from?: string}} [query] @returns {Call} */
 export const stream = (topics, query) => ({
 	method: "GET",

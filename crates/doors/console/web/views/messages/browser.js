@@ -105,8 +105,8 @@ function Toolbar({ topic, follow }) {
 	);
 }
 
-/** @param {Feed} feed */
-function warnings({ unavailable = [], gaps = [] }) {
+/** @param {Pick<Feed, "unavailable" | "gaps">} feed */
+export function warnings({ unavailable = [], gaps = [] }) {
 	const missing = gaps.map((gap) => `${gap.from} to ${gap.to - 1} of partition ${gap.partition} (${gap.reason})`);
 	return [
 		unavailable.length > 0 &&
@@ -120,7 +120,7 @@ function warnings({ unavailable = [], gaps = [] }) {
 }
 
 /** @param {() => void} onClick */
-const notStored = (onClick) =>
+export const notStored = (onClick) =>
 	empty(
 		"gossip",
 		"This node does not store the topic",

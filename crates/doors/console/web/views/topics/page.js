@@ -14,6 +14,7 @@ import { NotFound, Page, loaded, tabs } from "../../ui/page.js";
 import { PAGE_ROWS } from "../../ui/table.js";
 import { h } from "../../vendor/preact.js";
 import { GroupList } from "../groups/list.js";
+import { KeyTable, keysCall } from "../keys/table.js";
 import { MessageBrowser, currentFilter } from "../messages/browser.js";
 import { Publisher } from "../messages/publish.js";
 import { Scheduled, scheduledCall } from "../messages/scheduled.js";
@@ -38,6 +39,7 @@ const TABS = new Map([
 			],
 		},
 	],
+	["keys", { label: "Keys", view: KeyTable, calls: (name) => [keysCall(name)] }],
 	["publish", { label: "Publish", view: Publisher, calls: (name) => [getTopic(name)] }],
 	["scheduled", { label: "Scheduled", view: Scheduled, calls: (name) => [scheduledCall(name)] }],
 	["rates", { label: "Rates", view: Rates, calls: (topic) => [getHistory({ topic })] }],
@@ -46,7 +48,13 @@ const TABS = new Map([
 	["mode", { label: "Mode", view: ModeSwitch, calls: (name) => [getProgress(name)] }],
 	["settings", { label: "Settings", view: Settings, calls: (name) => [getTopic(name)] }],
 ]);
-const LABELS = Object.fromEntries(Array.from(TABS, ([tab, { label }]) => [tab, label]));
+
+/** Only a compacted topic links to its keys. @param {Api.Topic | undefined} topic @param {string} current */
+function labelsOf(topic, current) {
+	const hasKeys = current === "keys" || (topic && isCompacted(topic));
+	const shown = [...TABS].filter(([tab]) => tab !== "keys" || hasKeys);
+	return Object.fromEntries(shown.map(([tab, { label }]) => [tab, label]));
+}
 
 /** @param {{name: string, tab?: string}} props */
 export function TopicPage({ name, tab = "messages" }) {
@@ -73,7 +81,7 @@ export function TopicPage({ name, tab = "messages" }) {
 			calls: current.calls(name),
 		},
 		topic && h(OpenTransactions, { topics: [name] }),
-		tabs(["topics", name], LABELS, tab),
+		tabs(["topics", name], labelsOf(topic, tab), tab),
 		loaded(query, (data) => h(current.view, { topic: data })),
 	);
 }
