@@ -5,6 +5,7 @@ mod access;
 mod cluster;
 mod copy;
 mod gossip;
+mod keys;
 mod mqtt;
 mod new_topics;
 mod offsets;
@@ -29,7 +30,7 @@ use anyhow::{Result, bail, ensure};
 use crate::say;
 
 /// The simulator's scenarios, and the mutants that each must find.
-const SCENARIOS: [(&str, &[Mutant]); 13] = [
+const SCENARIOS: [(&str, &[Mutant]); 14] = [
     ("quick", storage::MUTANTS),
     ("quick-cluster", cluster::MUTANTS),
     ("replicas", replicas::MUTANTS),
@@ -40,6 +41,7 @@ const SCENARIOS: [(&str, &[Mutant]); 13] = [
     ("access", access::MUTANTS),
     ("queues", queues::MUTANTS),
     ("scheduled", scheduled::MUTANTS),
+    ("keys", keys::MUTANTS),
     ("transactions", transactions::MUTANTS),
     ("rare-faults", rare_faults::MUTANTS),
     (MQTT, mqtt::MUTANTS),
