@@ -1,7 +1,9 @@
 //! Finds out whether this node lacks records of a gossip topic, so that its readers do not take it for complete.
 //!
-//! Announcements and refused pushes reveal missing records at no cost. A lookup also asks the other nodes.
+//! Announcements and refused pushes reveal missing records at no cost. A lookup also asks the other nodes, and so does a
+//! full node.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use broker_api::{PartitionOutage, Staleness};
@@ -12,7 +14,7 @@ use broker_topics::log_extent::LogExtent;
 use model::{NodeId, Offset, PartitionId, PartitionIndex};
 use overlay::spread::Input;
 use tasks::join_all;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::Gossip;
 use crate::extents::merge_logs;
@@ -20,6 +22,8 @@ use crate::extents::merge_logs;
 const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The time that a lookup waits for the records that this node lacks.
 const ARRIVAL_TIMEOUT: Duration = Duration::from_secs(2);
+const COMPARISON_INTERVAL: Duration = Duration::from_secs(1);
+const CONCURRENT_COMPARISONS_MAX: usize = 16;
 
 /// The origin logs of a topic on the nodes that this node can reach.
 #[derive(Debug)]
@@ -61,14 +65,26 @@ impl Gossip {
         }
     }
 
-    /// Like [`Self::observe_end`], for records that this node would usually store at once. The others may send no
-    /// announcement to a full node, because they suspect it.
+    /// Like [`Self::observe_end`], for pushed records, which only a full node lacks afterwards.
     pub(crate) fn observe_end_if_full(&self, from: NodeId, log: PartitionId, end: Offset) {
         if self.node.headroom.is_reached()
             && self.accepts_from(from, log)
             && let Some(topic) = self.topics.gossip_by_id(log.topic)
         {
             self.observe_end(&topic, log.index, end, from);
+        }
+    }
+
+    /// Asks the others regularly for their logs of the topics that clients read. They stop pushing and announcing to a
+    /// node that stores nothing.
+    pub(crate) async fn compare_logs_while_full(self: Arc<Self>) {
+        while self.node.headroom.is_reached() {
+            let mut topics = self.topics.gossip_topics();
+            topics.retain(|it| it.gossip.demand.is_recent(self.node.now()) && !it.is_closed());
+            for some in topics.chunks(CONCURRENT_COMPARISONS_MAX) {
+                join_all(some.iter().map(|it| self.compare_logs(it))).await;
+            }
+            sleep(COMPARISON_INTERVAL).await;
         }
     }
 
@@ -169,7 +185,7 @@ impl Gossip {
         }
 
         heads.retain(|(index, end)| topic.synced_end(*index) < *end);
-        if !heads.is_empty() {
+        if !heads.is_empty() && !self.node.headroom.is_reached() {
             let by = hub.into();
             let topic = topic.id;
             self.feed_machine(Input::AnnounceResponse { by, topic, heads });

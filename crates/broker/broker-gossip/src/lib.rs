@@ -189,6 +189,7 @@ impl Gossip {
 
     pub async fn spread_logs(self: Arc<Self>, mut stopped: RevisionWatcher) {
         let mut tasks = JoinSet::new();
+        let mut comparing = JoinSet::new();
         loop {
             self.update_members();
             self.report_local_appends();
@@ -204,6 +205,12 @@ impl Gossip {
                 tasks::spawn_in(&mut tasks, async move { gossip.execute_feed(output).await });
             }
             while tasks.try_join_next().is_some() {}
+
+            comparing.try_join_next();
+            if comparing.is_empty() && self.node.headroom.is_reached() {
+                tasks::spawn_in(&mut comparing, Arc::clone(&self).compare_logs_while_full());
+            }
+
             tokio::select! {
                 biased;
                 () = stopped.changed() => break,
@@ -212,6 +219,7 @@ impl Gossip {
             }
         }
         tasks.shutdown().await;
+        comparing.shutdown().await;
     }
 
     pub fn feed_machine(&self, input: Input) {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use model::{NodeId, PartitionId, TopicId};
+use model::{NodeId, TopicId};
 use overlay::Peer;
 use overlay::spread::{Input, OriginEnds, Output, PushReply};
 
@@ -87,12 +87,7 @@ impl Gossip {
         let by = Peer::from(node);
         let revision = self.revision_of([topic]);
         match rpc::exchange_heads(&self.remote, node, topic, revision, heads, is_all).await {
-            Ok(heads) => {
-                for &(index, end) in &heads {
-                    self.observe_end_if_full(node, PartitionId { topic, index }, end);
-                }
-                Input::AnnounceResponse { by, topic, heads }
-            }
+            Ok(heads) => Input::AnnounceResponse { by, topic, heads },
             // A slow link delays announcements. Do not report the peer as silent, because the state machine would then repeat
             // the push in flight.
             Err(_) if self.is_slow(node) => Input::Tick,

@@ -30,6 +30,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 pub(super) struct AwaitedPositions {
     messages: Option<Cursor>,
     copies: Option<Cursor>,
+    /// The deadline of a wait whose client has left. The next replay continues that wait, or else clients with less
+    /// patience would never get their values.
+    unfinished: Option<(Cursor, Instant)>,
 }
 
 impl Mqtt {
@@ -55,6 +58,10 @@ impl Mqtt {
         if awaited.messages.as_ref() == Some(&messages) {
             return Ok(());
         }
+
+        let unfinished = awaited.unfinished.take().filter(|it| it.0 == messages);
+        let deadline = unfinished.map_or(deadline, |it| it.1);
+        awaited.unfinished = Some((messages.clone(), deadline));
         self.until_arrived(&topic, &messages, awaited.messages.as_ref(), deadline)
             .await;
 
@@ -74,6 +81,7 @@ impl Mqtt {
 
         awaited.messages = Some(messages);
         awaited.copies = Some(copies);
+        awaited.unfinished = None;
         Ok(())
     }
 

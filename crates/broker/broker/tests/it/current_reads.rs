@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 use crate::calls::Calls as _;
 use crate::cluster::Hub;
 use crate::conditions::{leader_first, look_up, set, value_of};
-use crate::fixtures::{after, assert_code, assert_mentions, keyed, poll, texts};
+use crate::fixtures::{after, assert_code, assert_mentions, keyed, poll, texts, topic_in_mode};
 use crate::gossip::Reader;
 use crate::scheduled::{FULL, MEASUREMENT};
 
@@ -133,16 +133,20 @@ async fn a_full_gossip_node_serves_the_records_of_the_others() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_waiting_poll_on_any_full_node_gets_a_record_from_any_other_at_once() {
+async fn a_waiting_poll_on_any_full_node_gets_a_record_from_any_other() {
     for full in 0..4 {
         let (_hub, nodes, name) = Hub::with_gossip_topic(4, 4).await;
+        let other = topic_in_mode("other", Mode::Gossip, Some(4));
+        let other = nodes[0].create(other).await.name;
         nodes[full].store.set_space(FULL);
         sleep(MEASUREMENT).await;
 
         let mut start = ReadStart::Earliest;
         for writer in nodes.iter().filter(|it| it.id != nodes[full].id) {
+            // The refused pushes of this topic make the writer suspect the full node.
+            set(writer, &other, "refused").await;
             let waiting = nodes[full].poll(PollRequest {
-                wait: Duration::from_secs(1),
+                wait: Duration::from_secs(2),
                 ..poll(&name, start)
             });
             let (polled, ()) = tokio::join!(waiting, set(writer, &name, "new"));

@@ -134,5 +134,7 @@ async fn a_condition_that_cannot_hold_is_refused_and_never_ignored() {
             refused.1
         );
     }
-    assert_eq!(node.stored("t").await, [""; 0]);
+
+    node.publish("t", "only").await;
+    assert_eq!(node.stored("t").await, ["only"]);
 }
