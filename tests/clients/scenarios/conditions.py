@@ -1,5 +1,7 @@
 """Lookups and conditional publishes."""
 
+from typing import Any
+
 from tests.harktest.waiting import expect
 
 from .scene import Scene, as_messages, scenario
@@ -8,7 +10,7 @@ from .scene import Scene, as_messages, scenario
 @scenario(also=["asyncio"])
 def a_version_holds_until_its_key_changes(scene: Scene) -> None:
     topic = scene.topic(3)
-    place = {"topic": topic, "key": "ü/?&"}
+    place: dict[str, Any] = {"topic": topic, "key": "ü/?&"}
     [created] = scene.start("publish_if", **place, messages=as_messages(["a", "b"])).done().events("receipt")
     scene.start("publish_if", **place, messages=as_messages(["x", "y"])).fails("ConflictError", "condition_failed")
 
