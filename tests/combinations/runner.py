@@ -312,6 +312,7 @@ class Run(Disks, Presence, Retries, Timestamps):
         self._connect_edge()
         self.edge.stop()
         self.edge.mode_at_stop = self.model.mode
+        self._note_unverifiable_resends()
 
     def edge_away(self, door: str, count: str, how: str) -> None:
         """Uses the edge node while all hubs are paused. If it is stopped, it starts alone, and only publishes."""
