@@ -1,7 +1,7 @@
 //! One error enum per operation. Variants carry typed causes, and each has a stable [`code`](PublishError::code) that
 //! the doors expose.
 
-use model::{Offset, PartitionId, PartitionIndex, ProducerId, TopicName};
+use model::{Offset, PartitionId, PartitionIndex, ProducerId, Timestamp, TopicName};
 use seglog::{AppendError, StoreError};
 use thiserror::Error;
 
@@ -214,7 +214,7 @@ pub enum PublishError {
     #[error("the store has stopped: {0}")]
     Stopped(StoreFailure),
     #[error(
-        "the key's newest message is not the one that the condition names; nothing was stored; read the key again"
+        "the key has changed since that version, or is not absent or present as required; nothing was stored; read the key again"
     )]
     ConditionFailed,
     #[error("{0}")]
@@ -259,6 +259,11 @@ pub enum ConditionMisuse {
     Delay,
     #[error("the messages of a transaction cannot have a condition")]
     Transaction,
+    #[error(
+        "the key's newest message is in another partition, where timestamps decide; the next one needs a timestamp after {}",
+        .0.as_millis()
+    )]
+    Timestamp(Timestamp),
 }
 
 impl PublishError {

@@ -35,6 +35,10 @@ pub enum Staleness {
     DiskFull(NodeId),
     #[error("messages from before the topic's change of mode have not reached this node yet")]
     PredecessorNotReceived,
+    #[error(
+        "node {0} was away at the topic's change of mode, and may still have messages from then"
+    )]
+    LateMessages(NodeId),
 }
 
 impl Lookup {

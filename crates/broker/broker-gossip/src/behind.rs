@@ -137,13 +137,9 @@ impl Gossip {
         outages
     }
 
-    /// Asks the other hubs for their logs of a topic. An edge node asks only the hub from which it gets the records.
+    /// Asks the other hubs for their logs of a topic.
     pub async fn compare_logs(&self, topic: &GossipTopic) -> LogComparison {
-        let asked = if self.is_edge {
-            Vec::from_iter(self.others_nearest_first(topic).pop_front())
-        } else {
-            self.node.live_hubs()
-        };
+        let asked = self.node.live_hubs();
         let answers = join_all(asked.iter().map(|hub| self.learn_logs(topic, *hub))).await;
 
         let mut logs = self.local_logs(topic);
@@ -185,7 +181,9 @@ impl Gossip {
         }
 
         heads.retain(|(index, end)| topic.synced_end(*index) < *end);
-        if !heads.is_empty() && !self.node.headroom.is_reached() {
+        // An edge node gets all records from one hub, so that none crosses its link twice.
+        let is_source = self.parent_of(topic.id).is_none_or(|it| it == hub);
+        if is_source && !heads.is_empty() && !self.node.headroom.is_reached() {
             let by = hub.into();
             let topic = topic.id;
             self.feed_machine(Input::AnnounceResponse { by, topic, heads });
@@ -194,14 +192,14 @@ impl Gossip {
     }
 
     fn logs_of_silent_hubs(&self, answered: &[NodeId]) -> Vec<PartitionOutage> {
-        if self.is_edge && !answered.is_empty() {
-            return Vec::new();
-        }
-
         let catalog = self.node.catalog();
         let may_have_more = |hub: &&catalog::Node| {
-            let has_handed_off = !self.node.is_up(hub.id) && self.interests.has_handoff_marker(hub);
-            hub.id != self.node.id() && !hub.awaits_disk && !has_handed_off
+            if hub.id == self.node.id() || hub.awaits_disk {
+                return false;
+            }
+            // An edge node need not reach all hubs. It gets the records of a healthy one through the others.
+            let is_relayed = self.is_edge && !hub.fenced && !answered.is_empty();
+            self.node.is_up(hub.id) || !(is_relayed || self.interests.has_handoff_marker(hub))
         };
         let hubs = catalog.hubs().map(|it| -> &catalog::Node { it });
         let silent = hubs.filter(|it| may_have_more(it) && !answered.contains(&it.id));

@@ -26,7 +26,7 @@ impl Gossip {
 
     /// Returns the replicas of the topic's logs on another node, or `None` if it does not answer.
     pub async fn logs_on(&self, node: NodeId, topic: &GossipTopic) -> Option<Vec<LogExtent>> {
-        rpc::logs(&self.remote, node, topic.id).await
+        rpc::logs(&self.remote, node, topic.id, 0).await
     }
 
     /// Returns the offset ranges of all the topic's logs, sorted by index.

@@ -333,15 +333,20 @@ pub fn exchange_heads(
     })
 }
 
-/// Lists a node's origin logs of a topic. Returns `None` if the node does not respond.
+/// Lists a node's origin logs of a topic, once that node has applied `revision` of the catalog. Returns `None` if it does
+/// not respond.
 pub fn logs(
     remote: &RpcClient,
     node: NodeId,
     topic: TopicId,
+    revision: u64,
 ) -> BoxFuture<'_, Option<Vec<LogExtent>>> {
     let request = Request::Logs { topic };
     Box::pin(async move {
-        match remote.request(node, 0, request, RESPONSE_TIMEOUT).await {
+        match remote
+            .request(node, revision, request, RESPONSE_TIMEOUT)
+            .await
+        {
             Ok(Response::Logs(logs)) => Some(logs),
             _ => None,
         }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use broker_api::error::{GroupError, Outage};
 use broker_api::{
     Assignment, CursorCommit, GroupDescription, GroupJoinRequest, GroupPollRequest,
-    GroupPollResponse, GroupReset, MemberOptions, ReadStart,
+    GroupPollResponse, GroupReset, MemberOptions, PartitionOutage, ReadStart,
 };
 use broker_remote::codec::RpcFormat;
 use model::limits::{POLL_TIMEOUT_MAX, SESSION_TIMEOUT_MAX};
@@ -86,7 +86,10 @@ pub enum GroupRequest {
 pub enum GroupResponse {
     Done,
     Assigned(Assignment),
+    /// The encoding of a poll response omits its unavailable partitions.
     Polled(GroupPollResponse),
+    /// A poll response and its unavailable partitions. Known from protocol version 22 on.
+    PolledInPart(Box<GroupPollResponse>, Vec<PartitionOutage>),
     TopicsPolled(Box<TopicsPollResponse>),
     Described(GroupDescription),
     Classic(Box<ClassicResponse>),
@@ -243,6 +246,10 @@ impl GroupResponse {
     pub fn polled(self) -> Result<GroupPollResponse, GroupError> {
         match self {
             Self::Polled(polled) => Ok(polled),
+            Self::PolledInPart(mut response, unavailable) => {
+                response.polled.unavailable = unavailable;
+                Ok(*response)
+            }
             _ => Err(wrong_response()),
         }
     }
@@ -297,5 +304,6 @@ wire::coded! { RpcFormat:
         98 => Classic(response),
         100 => Queue(response),
         200 => Share(response),
+        220 => PolledInPart(polled, unavailable),
     }
 }

@@ -22,6 +22,7 @@ use broker_api::{
     ReadStart, deadline,
 };
 use broker_partitions::node::budget::ResponseMemory;
+use broker_remote::version::VERSION_OF_CONDITIONS;
 use model::TopicName;
 use model::limits::HEARTBEAT_INTERVAL_MAX;
 use tokio::time::Instant;
@@ -126,6 +127,21 @@ impl Groups {
                 answer => return answer.map(|(response, _)| response),
             }
         }
+    }
+
+    /// Chooses the response that also carries the unavailable partitions, if there are any and all nodes can decode it.
+    pub(crate) fn poll_response(&self, mut response: GroupPollResponse) -> GroupResponse {
+        let has_older_node = || {
+            let catalog = self.node.catalog();
+            let mut older = catalog.nodes_older_than(VERSION_OF_CONDITIONS);
+            older.next().is_some()
+        };
+        if response.polled.unavailable.is_empty() || has_older_node() {
+            return GroupResponse::Polled(response);
+        }
+
+        let unavailable = std::mem::take(&mut response.polled.unavailable);
+        GroupResponse::PolledInPart(Box::new(response), unavailable)
     }
 
     pub(crate) async fn answer_topics_poll(

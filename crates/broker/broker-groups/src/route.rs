@@ -176,10 +176,10 @@ impl Groups {
                 Box::pin(self.queues.serve(&groups, *request, memory)).await?
             }
             GroupRequest::Share(request) => self.serve_share(&groups, *request, memory).await?,
-            GroupRequest::PollWith(mut poll, mut options) => GroupResponse::Polled(
-                self.answer_poll(&groups, &mut poll, &mut options, memory)
-                    .await?,
-            ),
+            GroupRequest::PollWith(mut poll, mut options) => {
+                let polled = self.answer_poll(&groups, &mut poll, &mut options, memory);
+                self.poll_response(polled.await?)
+            }
             GroupRequest::PollTopics(poll) => {
                 Box::pin(self.answer_topics_poll(&groups, &poll, None, memory)).await?
             }

@@ -10,18 +10,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker_access::Permit;
-use broker_api::error::{ConditionMisuse, Outage, PublishError};
+use broker_api::error::{ConditionMisuse, Outage, PublishError, TopicError};
 use broker_api::{Acks, Condition, Publish, Receipt, check_id, id_of};
 use broker_partitions::node::until_catalog_change;
 use broker_partitions::replica::AppendOutcome;
-use broker_partitions::replica::ids::marker::mark;
+use broker_partitions::replica::ids::marker::{content_of, mark};
 use broker_partitions::topic::Topic;
 use broker_remote::codec::RpcFormat;
 use broker_remote::version::{VERSION_OF_CONDITIONS, VERSION_OF_QUEUES};
 use broker_remote::{RpcError, unexpected};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use model::{PartitionIndex, Record, Timestamp};
+use model::{Header, PartitionIndex, Record, Timestamp};
 use tokio::time::Instant;
 use wire::{Batch, BatchBuilder, partition_for_key};
 
@@ -32,6 +32,8 @@ use crate::rpc::{Request, Response};
 
 /// The delay before another attempt, unless the catalog changes first.
 const RETRY_DELAY: Duration = Duration::from_millis(50);
+/// The header of the first record that holds the checksum of the others.
+const BATCH_HEADER: &[u8] = b"hark-batch";
 
 /// The records of a conditional publish.
 #[derive(Debug, Clone)]
@@ -58,11 +60,15 @@ impl PublishService {
         Box::pin(async move {
             let key = check_conditional(&publish, acks)?;
             let has_id = publish.records.first().and_then(id_of).is_some();
+            let has_own_timestamps = publish.records.iter().any(|it| it.timestamp.is_some());
             let until = AppendOptions::new(acks).until;
+            cover_with_id(&mut publish.records);
 
             let mut unknown = None;
             loop {
-                let topic = self.topic_for_condition(&publish, permit).await?;
+                let topic = self
+                    .topic_for_condition(&publish, condition, permit)
+                    .await?;
                 if let Some(principal) = permit.principal() {
                     self.stamp(&topic, principal.user(), &mut publish.records);
                 }
@@ -74,6 +80,14 @@ impl PublishService {
                 match error {
                     // The leader looks for the id before it reports a conflict, so no earlier attempt is stored.
                     PublishError::ConditionFailed => return Err(error),
+                    // The key's newest record is dated ahead of this node's clock.
+                    PublishError::InvalidCondition(ConditionMisuse::Timestamp(newest))
+                        if !has_own_timestamps =>
+                    {
+                        for record in &mut publish.records {
+                            record.timestamp = Some(newest.after(Duration::from_millis(1)));
+                        }
+                    }
                     PublishError::OutcomeUnknown(_) if has_id => unknown = Some(error.clone()),
                     PublishError::LeaderUnavailable(_) | PublishError::Superseded => {}
                     _ => return Err(unknown.unwrap_or(error)),
@@ -90,16 +104,21 @@ impl PublishService {
     async fn topic_for_condition(
         &self,
         publish: &Publish,
+        condition: Condition,
         permit: Permit<'_>,
     ) -> Result<Arc<Topic>, PublishError> {
+        // Do not create a topic for a publish that must fail.
+        if !condition.holds(None)
+            && let Err(TopicError::Unknown(_)) = self.topics.find_topic(&publish.topic).await
+        {
+            return Err(PublishError::ConditionFailed);
+        }
+
         if self.topics.gossip_by_name(&publish.topic).is_some() {
             // The topic may just have changed to leader mode.
             let _ = self.read.confirm_topic(&publish.topic).await;
         }
         let topic = self.topics.topic_to_publish(&publish.topic, permit).await?;
-        if !topic.needs_leaders() {
-            return Err(PublishError::InvalidCondition(ConditionMisuse::Gossip));
-        }
         self.topics.until_open(&topic).await;
         Ok(topic)
     }
@@ -114,7 +133,11 @@ impl PublishService {
         let now = self.node.time();
         let receipt = match self.find_earlier_attempt(topic, publish).await? {
             Some(outcome) => outcome,
+            None if !topic.needs_leaders() => {
+                Err(PublishError::InvalidCondition(ConditionMisuse::Gossip))
+            }
             None => {
+                self.remote.require_version(VERSION_OF_QUEUES).await?;
                 let append = ConditionalBatch {
                     key: key.clone(),
                     condition,
@@ -143,7 +166,6 @@ impl PublishService {
         let Some(first) = publish.records.first().filter(|it| id_of(it).is_some()) else {
             return Ok(None);
         };
-        self.remote.require_version(VERSION_OF_QUEUES).await?;
 
         let first = Publish::new(&publish.topic, vec![first.clone()]);
         let mut found = self.find_ids_in_predecessors(topic, &first).await?;
@@ -207,6 +229,24 @@ fn check_conditional(publish: &Publish, acks: Acks) -> Result<Bytes, PublishErro
         _ => ConditionMisuse::Key,
     };
     Err(PublishError::InvalidCondition(misuse))
+}
+
+/// Makes the id of the first record stand for all records, so that a repeat of the id with other records is refused. An
+/// id is compared together with its record's headers, so it suffices to add a checksum of the others there.
+fn cover_with_id(records: &mut [Record]) {
+    let Some((first, others)) = records.split_first_mut() else {
+        return;
+    };
+    if others.is_empty() || id_of(first).is_none() {
+        return;
+    }
+
+    let contents = others.iter().map(|it| u64::from(content_of(it)));
+    let checksum = contents.fold(0, |sum, content| model::mix(sum ^ content));
+    first.headers.push(Header {
+        name: Bytes::from_static(BATCH_HEADER),
+        value: Some(format!("{checksum:016x}").into()),
+    });
 }
 
 /// Builds one batch of all records. It is deduplicated by the id of the first.

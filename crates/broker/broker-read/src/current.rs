@@ -8,6 +8,7 @@
 //! Concurrent reads share both steps.
 
 pub(crate) mod barrier;
+mod late;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -87,12 +88,13 @@ impl ReadService {
 
         let topic = self.topic_to_read(name, ReadMode::Passive).await?;
         let unavailable = match confirmed {
-            Err(cause) if topic.needs_leaders() => {
+            _ if !topic.needs_leaders() => Vec::new(),
+            Ok(()) => self.awaited_late_messages(&topic).await,
+            Err(cause) => {
                 let why = Staleness::Unconfirmed(cause);
                 let all = topic.indexes();
                 all.map(|index| topic.unavailable(index, &why)).collect()
             }
-            _ => Vec::new(),
         };
         Ok(CurrentTopic { topic, unavailable })
     }

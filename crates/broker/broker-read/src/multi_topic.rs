@@ -106,13 +106,7 @@ impl ReadService {
                 let is_over =
                     poll.max_records == 0 || Instant::now() >= until || self.node.is_closed();
                 if is_over || !topics.is_empty() {
-                    for lane in &lanes {
-                        let found = topics.iter().filter(|it| it.id == lane.topic.id);
-                        let served = found.flat_map(|it| &it.records).map(|it| it.partition);
-                        let missing = self.missing_after(&lane.topic, &lane.positions, served);
-                        outages.extend(&lane.topic.name, missing);
-                    }
-
+                    let outages = outages.merged(self.missing_in(&lanes, &topics));
                     let mut unavailable = outages.merged(backoff.outages).into_list();
                     unavailable.retain(|(topic, _)| may_read(topic));
                     return Ok(MultiPollResponse {

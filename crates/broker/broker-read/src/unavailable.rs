@@ -5,7 +5,7 @@ use std::time::Duration;
 use broker_api::error::{FetchError, Outage};
 use broker_api::{
     BatchesResponse, GroupPollResponse, PartitionOutage, PollResponse, ReadPositions, ReadRequest,
-    UNRESOLVED_START,
+    TopicRecords, UNRESOLVED_START,
 };
 use broker_partitions::topic::Topic;
 use futures_util::TryFutureExt as _;
@@ -14,8 +14,9 @@ use model::{NodeId, Offset, PartitionIndex};
 use sorted::SortedSet;
 use wire::cursor::Cursor;
 
-use super::{ReadService, SharedResponse};
+use super::{ReadService, SharedResponse, WholeBatch};
 use crate::full_disk::has_read_local;
+use crate::multi_topic::{TopicPositions, UnavailablePartitions};
 
 /// The age from which a missing record of a gossip topic is reported. A younger one is usually in transit.
 const OVERDUE_AFTER: Duration = Duration::from_millis(500);
@@ -45,17 +46,32 @@ impl ReadService {
         &self,
         request: ReadRequest,
     ) -> BoxFuture<'_, Result<PollResponse, FetchError>> {
-        let ReadPositions::Start { partitions, .. } = &request.positions else {
-            return self.poll(request);
-        };
-        let partitions = partitions.clone();
+        Box::pin(
+            self.decode_for_client(request, 0)
+                .map_ok(|(polled, _)| polled),
+        )
+    }
 
-        Box::pin(self.decode(request, 0).map_ok(move |(mut polled, _)| {
-            let served = polled.records.iter().map(|it| it.partition);
-            let missing = self.missing_at(&polled.cursor, partitions.as_deref(), served);
-            add_outages(&mut polled.unavailable, missing);
-            polled
-        }))
+    /// Like [`Self::decode`], but also names the origin logs in which this node is behind.
+    pub(crate) fn decode_for_client(
+        &self,
+        request: ReadRequest,
+        batch_records_max: usize,
+    ) -> impl Future<Output = Result<(PollResponse, Vec<WholeBatch>), FetchError>> + Send {
+        let partitions = match &request.positions {
+            ReadPositions::Start { partitions, .. } => Some(partitions.clone()),
+            _ => None,
+        };
+
+        let decoded = self.decode(request, batch_records_max);
+        decoded.map_ok(move |(mut polled, batches)| {
+            if let Some(partitions) = partitions {
+                let served = polled.records.iter().map(|it| it.partition);
+                let missing = self.missing_at(&polled.cursor, partitions.as_deref(), served);
+                add_outages(&mut polled.unavailable, missing);
+            }
+            (polled, batches)
+        })
     }
 
     /// Like [`Self::read`], but also names the origin logs in which this node is behind.
@@ -77,6 +93,22 @@ impl ReadService {
         }))
     }
 
+    /// Returns the origin logs in which a poll of several topics waits for records that are overdue on this node.
+    pub fn missing_in(
+        &self,
+        lanes: &[TopicPositions],
+        found: &[TopicRecords],
+    ) -> UnavailablePartitions {
+        let mut outages = UnavailablePartitions::default();
+        for lane in lanes {
+            let found = found.iter().filter(|it| it.id == lane.topic.id);
+            let served = found.flat_map(|it| &it.records).map(|it| it.partition);
+            let missing = self.missing_after(&lane.topic, &lane.positions, served);
+            outages.extend(&lane.topic.name, missing);
+        }
+        outages
+    }
+
     fn missing_at(
         &self,
         cursor: &Cursor,
@@ -94,7 +126,7 @@ impl ReadService {
 
     /// Returns the origin logs in which a reader at these positions waits for records that are overdue on this node.
     /// The logs in `served` are left out, because the response has records of them.
-    pub(crate) fn missing_after(
+    fn missing_after(
         &self,
         topic: &Topic,
         positions: &[(PartitionIndex, Offset)],
@@ -118,13 +150,15 @@ impl ReadService {
         outages.collect()
     }
 
+    /// Adds the member's partitions whose leaders this node knows to be down.
     pub fn with_unavailable(&self, mut answer: GroupPollResponse) -> GroupPollResponse {
         let polled = &mut answer.polled;
         if let Some(topic) = self.topics.by_id(polled.cursor.topic()) {
             let held = answer.assignment.partitions.iter();
             let held = held.filter(|(name, _)| *name == topic.name);
             let held = held.flat_map(|(_, partitions)| partitions.iter().copied());
-            polled.unavailable = self.away(&topic, held);
+            let reported = std::mem::replace(&mut polled.unavailable, self.away(&topic, held));
+            add_outages(&mut polled.unavailable, reported);
         }
         answer
     }

@@ -71,7 +71,8 @@ pub const VERSION_OF_PAST_ENDS: u8 = 22;
 /// Adds the request with which an edge node asks a hub to collect the copies of an MQTT session. Using it does not
 /// raise the cluster version.
 pub const VERSION_OF_SESSION_GATHERING: u8 = 22;
-/// Adds conditional publishes, and the barriers of lookups. Using them does not raise the cluster version.
+/// Adds conditional publishes, the barriers of lookups, and the unavailable partitions in the response to a group poll.
+/// Using them does not raise the cluster version.
 pub const VERSION_OF_CONDITIONS: u8 = 22;
 
 #[derive(Debug)]

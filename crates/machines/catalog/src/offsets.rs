@@ -55,9 +55,13 @@ impl Catalog {
     /// Returns true if the final offset of any partition of a superseded topic is unproven. That happens if the topic
     /// was closed in the absence of a node that may have written to it.
     pub fn has_unproven_end(&self, predecessor: TopicId) -> bool {
-        self.jumps
-            .get(&predecessor)
-            .is_some_and(|it| !it.is_empty())
+        self.unproven_ends(predecessor).next().is_some()
+    }
+
+    /// Returns the partitions of a superseded topic whose final offsets are unproven.
+    pub fn unproven_ends(&self, predecessor: TopicId) -> impl Iterator<Item = PartitionIndex> {
+        let jumps = self.jumps.get(&predecessor).into_iter();
+        jumps.flat_map(|it| it.iter().copied())
     }
 
     pub fn span(&self, log: PartitionId) -> LogSpan {

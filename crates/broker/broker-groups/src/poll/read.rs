@@ -86,6 +86,8 @@ impl Groups {
         let records = found.iter().flat_map(|it| &it.records);
         let sizes = records.map(|it| it.record.size() + RECORD_OVERHEAD_BYTES);
         memory.shrink_to(sizes.sum());
+
+        let outages = outages.merged(self.read.missing_in(&plan.lanes, &found));
         Box::pin(self.deliver(poll, plan, found, outages)).await
     }
 

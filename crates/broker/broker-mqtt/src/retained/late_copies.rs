@@ -30,8 +30,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 pub(super) struct AwaitedPositions {
     messages: Option<Cursor>,
     copies: Option<Cursor>,
-    /// The deadline of a wait whose client has left. The next replay continues that wait, or else clients with less
-    /// patience would never get their values.
+    /// The deadline of a wait whose client has left. The next replay continues that wait, or else clients with a
+    /// shorter timeout would never get their values.
     unfinished: Option<(Cursor, Instant)>,
 }
 

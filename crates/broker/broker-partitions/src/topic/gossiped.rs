@@ -8,6 +8,7 @@ use std::time::Duration;
 use catalog::{Catalog, PartitionState};
 use model::{Incarnation, Instant, LeaderEpoch, NodeId, Offset, PartitionIndex};
 use parking_lot::Mutex;
+use sorted::SortedSet;
 
 use super::Topic;
 use super::clock::TopicClock;
@@ -39,6 +40,8 @@ pub struct GossipState {
     pub id_search: tokio::sync::Mutex<()>,
     pub demand: ImplicitSubscription,
     pub missing: MissingRecords,
+    /// The closed logs whose origin nodes have confirmed that they have no late messages left to republish.
+    pub settled_logs: Mutex<SortedSet<PartitionIndex>>,
     /// True if the topic has an assigned replica on another node.
     pub has_other_replicas: AtomicBool,
     pub own_log_progress: Mutex<OwnLogProgress>,

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use broker_api::error::{FetchError, Outage, PublishError};
+use broker_api::error::{ConditionMisuse, FetchError, Outage, PublishError};
 use broker_api::{Acks, Delivered, PartitionOutage, ReadMode};
 use broker_partitions::replica::ids::marker::Fingerprint;
 use broker_partitions::replica::{AppendOutcome, deposed};
@@ -69,15 +69,7 @@ impl PublishService {
         };
 
         let accepted = AcceptedBatch::Local(accepted);
-        let receipt = self.outcome(topic, partition, accepted, options).await?;
-
-        // The topic may have changed while this node was cut off. The successor then gets the records late, after others.
-        let confirmed = self.read.confirm_catalog().await;
-        confirmed.map_err(PublishError::OutcomeUnknown)?;
-        if receipt.offset >= self.topics.span(topic, index).limit() {
-            return Err(PublishError::OutcomeUnknown(Outage::LeaderChanged));
-        }
-        Ok(receipt)
+        self.outcome(topic, partition, accepted, options).await
     }
 
     /// Notes the keys of a batch for the conditions that are being checked.
@@ -105,9 +97,11 @@ impl PublishService {
         index: PartitionIndex,
         key: &Bytes,
     ) -> Result<Option<Delivered>, PublishError> {
-        let confirmed = self.read.confirm_catalog().await;
-        confirmed.map_err(PublishError::LeaderUnavailable)?;
+        // All partitions count, because a publisher may have placed the key with its own partitioner.
+        let current = self.read.await_current(&topic.name, ReadMode::Subscribing);
+        let current = current.await.map_err(unreadable)?;
         check_placement(topic, index, key)?;
+        check_available(&current.unavailable)?;
 
         let predecessors = self.topics.predecessors_of(topic);
         if !predecessors.iter().all(|it| self.topics.is_final(it)) {
@@ -142,13 +136,22 @@ impl PublishService {
     ) -> Result<(), PublishError> {
         let is_in_one_partition =
             newest.partition == index && self.topics.keeps_keys_together(topic);
-        let is_later = Some(timestamp) > newest.record.timestamp;
-        if is_in_one_partition || is_later || !self.read.is_in_link(topic, newest) {
+        if is_in_one_partition || !self.read.is_in_link(topic, newest) {
             return Ok(());
         }
-        let why =
-            "the key has been in several partitions, so its next message needs a later timestamp";
-        Err(transient(why.to_owned()))
+
+        let uses_append_time = topic.timestamp_rules().uses_append_time;
+        let stored_at = if uses_append_time {
+            self.node.time()
+        } else {
+            timestamp
+        };
+        match newest.record.timestamp.filter(|it| *it >= stored_at) {
+            Some(newest) => Err(PublishError::InvalidCondition(ConditionMisuse::Timestamp(
+                newest,
+            ))),
+            None => Ok(()),
+        }
     }
 }
 

@@ -76,6 +76,12 @@ impl TopicSwitcher {
                     awaited = awaited.max(node);
                 }
             }
+
+            // Learn of the others' progress now, because they may be down when a lookup needs it.
+            let is_hub = !self.node.cluster.is_edge();
+            if is_hub && !self.publish.read.unsettled_logs(&topic).await.is_empty() {
+                awaited = awaited.max(SwitchBlocker::Others);
+            }
         }
         awaited
     }

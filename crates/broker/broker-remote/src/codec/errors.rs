@@ -65,7 +65,15 @@ wire::coded! { RpcFormat:
         28 => ConditionFailed,
         29 => InvalidCondition(why),
     }
-    enum ConditionMisuse { 0 => Gossip, 1 => Key, 2 => Partition, 3 => Acks, 4 => Delay, 5 => Transaction }
+    enum ConditionMisuse {
+        0 => Gossip,
+        1 => Key,
+        2 => Partition,
+        3 => Acks,
+        4 => Delay,
+        5 => Transaction,
+        6 => Timestamp(newest),
+    }
     enum FetchError {
         1 => UnknownTopic(name),
         2 => Partition { topic, partition },

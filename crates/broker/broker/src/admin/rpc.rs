@@ -238,7 +238,7 @@ pub(super) async fn replicas(
     limit: Duration,
 ) -> Option<NodeReplicas> {
     if mode == Mode::Gossip {
-        let logs = broker_gossip::rpc::logs(remote, node, topic);
+        let logs = broker_gossip::rpc::logs(remote, node, topic, 0);
         return Some((timeout(limit, logs).await.ok()??, Vec::new()));
     }
     let request = Request::Replicas { topic };

@@ -7,15 +7,17 @@ use broker::{
     Acks, ChangeMode, Client, Condition, KeyVersion, Lookup, Publish, PublishError, Receipt,
 };
 use futures_util::future::join_all;
-use model::{Mode, PartitionIndex, Record, TopicName};
+use model::{Mode, PartitionIndex, Record, Timestamp, TopicName};
 use test_broker::until;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use crate::access::ann;
 use crate::calls::Calls as _;
 use crate::cluster::{ClusterNode, Hub, until_applied};
 use crate::compaction::{compacted, write};
-use crate::fixtures::{assert_code, assert_mentions, keyed, record, replicated_topic, texts};
+use crate::fixtures::{
+    assert_code, assert_mentions, keyed, record, replicated_topic, texts, topic,
+};
 use crate::ids::with_id;
 use crate::node::{Engine, Node, on_both_engines};
 
@@ -140,7 +142,7 @@ async fn a_record_that_is_not_replicated_yet_fails_the_condition() {
     assert!(waiting.await.is_err());
 
     let releasing = async {
-        tokio::time::sleep(Duration::from_millis(200)).await;
+        sleep(Duration::from_millis(200)).await;
         nodes[1].store.release();
     };
     let (refused, ()) = tokio::join!(set_if(&nodes[2], &name, Condition::Absent, "x"), releasing);
@@ -158,6 +160,68 @@ async fn several_records_share_a_condition() {
     let refused = send_if(&nodes[1], &name, Condition::Absent, events(["c", "d"]));
     assert_code!(refused.await, "condition_failed");
     assert_eq!(texts(&nodes[0].read_all(&name).await), ["a", "b"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_id_stands_for_all_records_of_its_publish() {
+    let (_hub, nodes, name) = leader_first().await;
+    let send = async |others: &[&str]| {
+        let mut records = identified("id", "a");
+        records.extend(others.iter().map(|it| keyed("k", it)));
+        send_if(&nodes[1], &name, Condition::Absent, records).await
+    };
+    let first = send(&["b", "c"]).await.unwrap();
+
+    for is_in_predecessor in [false, true] {
+        if is_in_predecessor {
+            nodes[0].switch(&name, Mode::Leader, Some(3)).await;
+            until_applied(&nodes).await;
+        }
+        for others in [&[][..], &["b"], &["b", "x"], &["c", "b"], &["b", "c", "d"]] {
+            assert_code!(send(others).await, "id_reused");
+        }
+        let repeat = send(&["b", "c"]).await.unwrap();
+        assert_eq!(repeat[2].offset, first[2].offset);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_record_replaces_one_that_another_partition_has_from_the_future() {
+    let (_hub, nodes, name) = Hub::with_topic(3, replicated_topic("t", 2, 3)).await;
+    let dated = |text: &str, timestamp: Timestamp| Record {
+        timestamp: Some(timestamp),
+        ..keyed("k", text)
+    };
+    set(&nodes[0], &name, "a").await;
+    let first = look_up(&nodes[0], &name).await.record.unwrap();
+    let now = first.record.timestamp.unwrap();
+    let ahead = Publish {
+        partition: Some(PartitionIndex(1 - first.partition.0)),
+        ..Publish::new(&name, vec![dated("b", now.after(Duration::from_secs(600)))])
+    };
+    nodes[0].submit(ahead).await;
+
+    for node in &nodes {
+        let condition = unchanged(&look_up(node, &name).await);
+        let refused = send_if(node, &name, condition, vec![dated("x", now)]).await;
+        assert_mentions(refused.unwrap_err(), "timestamp after");
+
+        let text = node.id.to_string();
+        let receipts = set_if(node, &name, condition, &text).await.unwrap();
+        let found = look_up(node, &name).await.record.unwrap();
+        assert_eq!(found.record.timestamp, Some(receipts[0].timestamp));
+        assert_eq!(texts(&[found]), [text]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_condition_that_holds_in_an_empty_topic_creates_it() {
+    let (node, _store) = Node::in_memory().await;
+    let name = topic("new");
+    let refused = set_if(&node, &name, Condition::Present, "x").await;
+    assert_code!(refused, "condition_failed");
+    assert!(node.topic(&name).is_err());
+    set_if(&node, &name, Condition::Absent, "a").await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]
@@ -251,6 +315,66 @@ async fn a_key_from_before_a_change_is_not_absent() {
 
     let condition = unchanged(&look_up(&nodes[2], &name).await);
     set_if(&nodes[2], &name, condition, "b").await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_retry_gets_its_receipt_after_a_change_to_gossip_mode() {
+    let (hub, nodes, name) = leader_first().await;
+    let send = async |id| send_if(&nodes[1], &name, Condition::Absent, identified(id, "a")).await;
+    let first = send("id").await.unwrap();
+    nodes[0].switch(&name, Mode::Gossip, None).await;
+    hub.until_switched(&nodes).await;
+
+    assert_eq!(send("id").await.unwrap()[0].offset, first[0].offset);
+    assert_mentions(send("other").await.unwrap_err(), "gossip");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_condition_waits_for_the_late_messages_of_a_hub_that_missed_the_change() {
+    let (hub, nodes, name) = Hub::with_gossip_topic(3, 3).await;
+    let away = &nodes[2];
+    set(&nodes[0], &name, "old").await;
+    let old = unchanged(&look_up(away, &name).await);
+    hub.set_down(away.id, true);
+    hub.move_to_minority(away.id);
+    set(away, &name, "late").await;
+    nodes[0].switch(&name, Mode::Leader, Some(1)).await;
+    sleep(Duration::from_secs(5)).await;
+
+    let marks = look_up(&nodes[0], &name).await.unavailable;
+    assert_mentions(&marks[0].reason, "node 2 was away");
+    let refused = set_if(&nodes[0], &name, old, "x").await;
+    assert_mentions(refused.unwrap_err(), "node 2 was away");
+
+    hub.set_down(away.id, false);
+    hub.return_to_majority(away.id);
+    assert_code!(set_if(&nodes[0], &name, old, "x").await, "condition_failed");
+
+    // A later outage of that hub holds nothing up, on any node.
+    sleep(Duration::from_secs(5)).await;
+    hub.set_down(away.id, true);
+    assert_eq!(value_of(&nodes[1], &name).await.unwrap(), "late");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_condition_needs_the_other_partitions_too() {
+    let (hub, nodes, name) = Hub::with_topic(3, replicated_topic("t", 3, 1)).await;
+    set(&nodes[0], &name, "old").await;
+    let found = look_up(&nodes[0], &name).await;
+    let partitions = nodes[0].topic(&name).unwrap().partitions;
+    let own = found.record.as_ref().unwrap().partition.0 as usize;
+    let other = &partitions[(own + 1) % 3];
+    sleep(Duration::from_millis(5)).await;
+    let placed = Publish {
+        partition: Some(other.index),
+        ..Publish::new(&name, vec![keyed("k", "new")])
+    };
+    nodes[0].submit(placed).await;
+
+    hub.set_down(other.leader.unwrap(), true);
+    let node = nodes.iter().find(|it| Some(it.id) != other.leader).unwrap();
+    let refused = set_if(node, &name, unchanged(&found), "x").await;
+    assert_code!(refused, "leader_unavailable");
 }
 
 #[tokio::test(start_paused = true)]

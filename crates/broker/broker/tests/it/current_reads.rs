@@ -1,17 +1,21 @@
 //! A lookup sees every record that was acknowledged before it began, or names the partitions in which it may not.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Acks, PollRequest, Publish, ReadStart};
+use broker::{Acks, GroupPollRequest, LeaseRequest, PollRequest, Publish, ReadStart};
 use futures_util::future::join_all;
-use model::{Mode, NodeId};
+use model::{Mode, NodeId, TopicName};
 use test_broker::until;
 use tokio::time::{Instant, sleep};
 
+use crate::any_node::groups::{choose_coordinators, group_at};
 use crate::calls::Calls as _;
-use crate::cluster::Hub;
+use crate::cluster::{ClusterNode, Hub};
 use crate::conditions::{leader_first, look_up, set, value_of};
-use crate::fixtures::{after, assert_code, assert_mentions, keyed, poll, texts, topic_in_mode};
+use crate::fixtures::{
+    after, assert_code, assert_mentions, group_poll, keyed, poll, texts, topic_in_mode,
+};
 use crate::gossip::Reader;
 use crate::scheduled::{FULL, MEASUREMENT};
 
@@ -173,4 +177,66 @@ async fn a_poll_names_the_origin_log_whose_records_do_not_arrive() {
 
     nodes[2].store.release();
     assert_eq!(value_of(&nodes[2], &name).await.unwrap(), "new");
+}
+
+/// Returns three nodes whose last one coordinates the returned group.
+async fn with_group_on_last() -> (Arc<Hub>, Vec<ClusterNode>, TopicName, String) {
+    let (hub, nodes, name) = Hub::with_gossip_topic(3, 3).await;
+    choose_coordinators(&nodes[0], &name).await;
+    let group = group_at(&hub, nodes[2].id);
+    (hub, nodes, name, group)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_poll_on_any_node_names_the_log_that_its_coordinator_lacks() {
+    let (_hub, nodes, name, group) = with_group_on_last().await;
+    let poll = GroupPollRequest {
+        group,
+        wait: Duration::from_secs(2),
+        auto_commit: true,
+        ..group_poll(&name, "one")
+    };
+    set(&nodes[0], &name, "old").await;
+    let polled = async |node: &ClusterNode| node.poll_group(poll.clone()).await.polled;
+    until(
+        async || polled(&nodes[0]).await,
+        |it| !it.records.is_empty(),
+    )
+    .await;
+
+    nodes[2].store.hold();
+    set(&nodes[0], &name, "new").await;
+    let missing = look_up(&nodes[2], &name).await.unavailable;
+    assert_eq!(missing.len(), 1);
+    for node in &nodes {
+        assert_eq!(polled(node).await.unavailable, missing);
+    }
+
+    nodes[2].store.release();
+    let polled = polled(&nodes[1]).await;
+    assert_eq!(texts(&polled.records), ["new"]);
+    assert_eq!(polled.unavailable, []);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_take_names_the_log_that_its_coordinator_lacks() {
+    let (_hub, nodes, name, group) = with_group_on_last().await;
+    let request = LeaseRequest {
+        group,
+        topic: name.clone(),
+        ..crate::queues::request(10, Duration::from_secs(2))
+    };
+    set(&nodes[0], &name, "old").await;
+    let take = async || nodes[1].take(request.clone()).await.unwrap();
+    until(&take, |it| !it.records.is_empty()).await;
+
+    nodes[2].store.hold();
+    set(&nodes[0], &name, "new").await;
+    let missing = look_up(&nodes[2], &name).await.unavailable;
+    assert_eq!(missing.len(), 1);
+    until(&take, |it| it.unavailable == missing).await;
+
+    nodes[2].store.release();
+    let taken = until(&take, |it| !it.records.is_empty()).await;
+    assert_eq!(taken.unavailable, []);
 }

@@ -17,7 +17,8 @@ use tokio::time::{sleep, timeout};
 
 use crate::calls::Calls as _;
 use crate::cluster::{ClusterNode, Hub, until_applied};
-use crate::fixtures::{group_poll, publish_of, replicated_topic, texts, topic};
+use crate::conditions::{look_up, set, value_of};
+use crate::fixtures::{assert_mentions, group_poll, publish_of, replicated_topic, texts, topic};
 use crate::scheduled::delay;
 
 const EDGE: NodeId = NodeId(3);
@@ -443,4 +444,19 @@ async fn an_absent_edge_node_is_removed_only_with_consent_to_the_loss() {
     it.set_away(EDGE, true);
     assert!(remove(false).await.is_err());
     remove(true).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lookup_on_an_edge_node_names_a_hub_that_is_cut_off() {
+    let sites = Sites::new().await;
+    let away = NodeId(2);
+    set(sites.node(away), &sites.name, "old").await;
+    let value = value_of(sites.node(EDGE), &sites.name).await;
+    assert_eq!(value.unwrap(), "old");
+
+    sites.hub.set_down(away, true);
+    set(sites.node(away), &sites.name, "new").await;
+    let found = look_up(sites.node(EDGE), &sites.name).await;
+    assert_eq!(found.unavailable.len(), 1);
+    assert_mentions(&found.unavailable[0].reason, "node 2 does not answer");
 }

@@ -103,7 +103,7 @@ fn with_epoch(batch: &Batch, epoch: [u8; 2]) -> Result<Batch, BatchError> {
 
 /// Returns the content checksum: the sum of the checksums of key, value and headers. It ignores what may differ in a
 /// retry: the timestamp, the trace context and the order of the headers.
-fn content_of(record: &Record) -> u32 {
+pub fn content_of(record: &Record) -> u32 {
     if has_foreign_id(record) {
         return 0;
     }

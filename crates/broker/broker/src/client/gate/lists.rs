@@ -3,7 +3,7 @@
 
 use std::cmp::Reverse;
 
-use broker_api::error::{AccessDenied, GroupError};
+use broker_api::error::{AccessDenied, FetchError, GroupError};
 use broker_api::{
     GroupDescription, GroupFilter, GroupPage, GroupReport, ListKind, ListPage, MetricSample,
     NameFilter, TopicDescription, TopicFilter, name_matcher,
@@ -35,6 +35,14 @@ impl Client {
         let matches = name_matcher(filter.contains.as_deref());
         names.retain(|name| matches(name.as_str()));
         filter.page(names, TopicName::as_str)
+    }
+
+    /// Waits until the local catalog has every topic that was created before this call.
+    pub fn confirm_topic_names(&self) -> Call<'_, (), FetchError> {
+        Box::pin(async {
+            let confirmed = self.services.read.confirm_catalog().await;
+            confirmed.map_err(FetchError::Unavailable)
+        })
     }
 
     /// Returns a page of topics with the offset ranges reported by their partition leaders.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use mqtt::Qos;
 use mqtt::session::{InboundPacket, OutboundPacket, RetainHandling};
 use simcluster::Machine;
-use sorted::SortedSet;
+use sorted::SortedMap;
 use tokio::time::timeout;
 
 use super::super::check::M8;
@@ -40,7 +40,7 @@ pub(super) async fn check_repeats(world: &World, machine: Machine) -> Result<(),
         return Ok(());
     };
 
-    let mut received = SortedSet::new();
+    let mut received = SortedMap::new();
     while let Ok(Some(OutboundPacket::Publish(publish))) =
         timeout(QUIET_TIME, socket.receive()).await
     {
@@ -49,8 +49,10 @@ pub(super) async fn check_repeats(world: &World, machine: Machine) -> Result<(),
             .into_iter()
             .for_each(|id| socket.send(InboundPacket::PubAck(id)));
         let will = &publish.delivery.entry.message.payload;
-        ensure(received.insert(will.clone()), M8, || {
-            format!("the will {will:?} arrives twice")
+        let position = publish.delivery.entry.position;
+        let earlier = received.insert(will.clone(), position);
+        ensure(earlier.is_none(), M8, || {
+            format!("the will {will:?} arrives from {earlier:?}, and again from {position:?}")
         })?;
     }
     Ok(())
