@@ -16,7 +16,8 @@ async function load(key) {
 
 	let balance = 0;
 	for await (const event of await hark.subscribe("accounts", { key, start: "earliest" })) {
-		balance += event.json().amount;
+		// A tombstone has deleted the account.
+		balance = event.isTombstone ? 0 : balance + event.json().amount;
 		if (event.version === newest.version) break;
 	}
 	return { balance, version: newest.version };

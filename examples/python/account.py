@@ -17,7 +17,8 @@ def load(name: str) -> tuple[int, str | None]:
 
     balance = 0
     for event in hark.subscribe("accounts", key=name, start="earliest"):
-        balance += event.json()["amount"]
+        # A tombstone has deleted the account.
+        balance = 0 if event.is_tombstone else balance + event.json()["amount"]
         if event.version == newest.version:
             break
     return balance, newest.version

@@ -2,12 +2,12 @@
 
 import { topicPath } from "./connection.js";
 import { HarkError } from "./errors.js";
-import { Message, checkOptions, randomId, toBytes, toWire } from "./message.js";
+import { Message, checkOptions, keyFields, randomId, toBytes, toWire } from "./message.js";
 
 /** @typedef {import("./connection.js").Connection} Connection */
 /**
  * @typedef {object} LastOptions
- * @property {string} [key]
+ * @property {import("./message.js").Key} [key]
  * @property {boolean} [requireCurrent] Retries while the node cannot rule out a newer message, instead of telling `onError`.
  * @property {AbortSignal} [signal]
  */
@@ -32,7 +32,7 @@ import { Message, checkOptions, randomId, toBytes, toWire } from "./message.js";
 export async function last(connection, topic, options) {
 	checkOptions(options, "key requireCurrent signal");
 	const { key, requireCurrent, signal } = options;
-	const path = topicPath(topic, "last", { key, require_current: requireCurrent || undefined });
+	const path = topicPath(topic, "last", { ...keyFields(key), require_current: requireCurrent || undefined });
 	const { record, unavailable } = await connection.request(path, undefined, { signal });
 
 	if (unavailable) {

@@ -118,10 +118,16 @@ export function toWire(topic, value, options) {
 	return {
 		topic,
 		...wireField("message", serialize(value)),
-		...(options.key != null && wireField("key", serialize(options.key))),
+		...keyFields(options.key),
 		headers: Object.fromEntries(headers),
 	};
 }
+
+/**
+ * Returns a key and its encoding, as fields of a message or parameters of a query.
+ * @param {MessageOptions["key"]} key
+ */
+export const keyFields = (key) => (key == null ? {} : wireField("key", serialize(key)));
 
 /**
  * @param {string} name

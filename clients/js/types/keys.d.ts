@@ -1,7 +1,7 @@
 /** @typedef {import("./connection.js").Connection} Connection */
 /**
  * @typedef {object} LastOptions
- * @property {string} [key]
+ * @property {import("./message.js").Key} [key]
  * @property {boolean} [requireCurrent] Retries while the node cannot rule out a newer message, instead of telling `onError`.
  * @property {AbortSignal} [signal]
  */
@@ -33,7 +33,7 @@ export function last(connection: Connection, topic: string, options: LastOptions
 export function publishIf(connection: Connection, topic: string, values: unknown[], options: PublishIfOptions): Promise<ConditionalReceipt>;
 export type Connection = import("./connection.js").Connection;
 export type LastOptions = {
-    key?: string | undefined;
+    key?: import("./message.js").Key | undefined;
     /**
      * Retries while the node cannot rule out a newer message, instead of telling `onError`.
      */

@@ -60,6 +60,9 @@ export class Message {
     json(): any;
     #private;
 }
+export function keyFields(key: MessageOptions["key"]): {
+    [name]: string | null;
+};
 export function headersOf({ headers }: MessageOptions): (readonly [string, string | Uint8Array<ArrayBufferLike>])[];
 export function randomId(): string;
 export function toBytes(value: string | Uint8Array): Uint8Array;

@@ -116,7 +116,7 @@ class AsyncHark(Client):
         position = {"from": str(start)} if cursor is None else {"cursor": cursor}
         return AsyncSubscription(self._transport, topics, position, {"key": key, "key_prefix": key_prefix}, timeout, on_gap)
 
-    async def last(self: Client, topic: str, *, key: str | None = None, require_current: bool = False) -> Message | None:
+    async def last(self: Client, topic: str, *, key: Key = None, require_current: bool = False) -> Message | None:
         """Returns the newest message of the topic, or of a key. Returns None also if that is a tombstone.
 
         If the node cannot rule out a newer message, this logs a warning. With `require_current`, it retries instead.

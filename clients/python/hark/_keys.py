@@ -5,13 +5,13 @@ import uuid
 from collections.abc import Sequence
 from urllib.parse import quote
 
-from ._messages import Headers, Key, Message, Receipt, to_json
+from ._messages import Headers, Key, Message, Receipt, json_field, to_json
 from ._runtime import log
 from ._transport import Request, Transport
 
 
-async def last(transport: Transport, topic: str, key: str | None, require_current: bool) -> Message | None:
-    query = {"key": key, "require_current": "true" if require_current else None}
+async def last(transport: Transport, topic: str, key: Key, require_current: bool) -> Message | None:
+    query = json_field("key", key) | {"require_current": "true" if require_current else None}
     answer = await transport.call(Request(f"/topics/{quote(topic, safe='')}/last", query=query))
     if unavailable := answer.get("unavailable"):
         log.warning("the newest message of %s may be outdated: %s", topic, unavailable[0]["reason"])

@@ -175,13 +175,14 @@ def to_json(topic: str, value: object, key: Key, headers: Headers) -> Json:
     for header, data in header_pairs(headers):
         fields["headers"].setdefault(header.decode(), []).append(None if data is None else _text(data))
 
-    for name, data in ("key", to_bytes(key)), ("message", to_bytes(value)):
-        text = None if data is None else _text(data)
-        if isinstance(text, dict):
-            fields |= {name: text["base64"], f"{name}_encoding": "base64"}
-        else:
-            fields[name] = text
-    return present(fields)
+    return present(fields | json_field("key", key) | json_field("message", value))
+
+
+def json_field(name: str, value: object) -> Json:
+    """Returns a key or a message as a field, with a second field for its encoding unless it is text."""
+    data = to_bytes(value)
+    text = None if data is None else _text(data)
+    return {name: text["base64"], f"{name}_encoding": "base64"} if isinstance(text, dict) else {name: text}
 
 
 def _text(data: bytes) -> str | dict[str, str]:

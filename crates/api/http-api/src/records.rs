@@ -11,7 +11,7 @@ use crate::lists::{
     AllPartitions, Batches, Gaps, Records, Topics, UnavailableEntries, list, optional_assignment,
     shared_ids, topic_ids,
 };
-use crate::text::{owned_text_or_null, text_or_null};
+use crate::text::{condition_text, owned_text_or_null, text_or_null};
 use crate::{DeliverAt, ErrorBody, ModeName, ScheduleReceipt, UnavailableAnswer};
 
 /// The representation of bytes in a JSON string.
@@ -76,7 +76,8 @@ pub struct PublishRequest {
     pub deliver_at: Option<DeliverAt>,
     /// Publishes only if the key's newest message has this `version`, or with `absent` or `present` only if the key has no
     /// value or has one. Otherwise the status is 412.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "condition_text")]
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub if_version: Option<String>,
     /// The encoding of `message`. `base64` uses the standard alphabet, with padding.
     #[serde(default, skip_serializing_if = "Encoding::is_utf8")]

@@ -36,6 +36,15 @@ pub fn list_text_or_null<'de, F: ListField, D: Deserializer<'de>>(
     Ok(text.map(Cow::into_owned))
 }
 
+/// Deserializes a condition. Rejects `null`, which the sender may have meant as `absent`, and not as no condition.
+pub(crate) fn condition_text<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Option<String>, D::Error> {
+    let why = "'if_version' is null; give \"absent\" for a key without a value, or leave it out";
+    let text = owned_text_or_null(deserializer)?;
+    text.map(Some).ok_or_else(|| Error::custom(why))
+}
+
 /// The marker type for a message body. A JSON list in a message has no entry limit; only the message size bounds it.
 struct Message;
 

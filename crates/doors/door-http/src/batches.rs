@@ -16,6 +16,7 @@ use crate::convert::{batch_receipt, producer_topic};
 use crate::door::Door;
 use crate::error::HttpError;
 use crate::input::{Query, TopicParam, coding, media_type, topic_name};
+use crate::publish::conditional::NoPrecondition;
 use crate::publish::{AcksParam, accepted};
 use crate::reply::{self, Reply};
 
@@ -66,6 +67,7 @@ pub(crate) async fn append(
     door: Door,
     TopicParam(topic): TopicParam,
     Query(query): Query<BatchQuery>,
+    _: NoPrecondition,
     request: Request,
 ) -> Reply {
     let (parts, body) = request.into_parts();

@@ -26,6 +26,9 @@ pub struct NamesQuery {
     /// The maximum number of topics. Unlimited by default.
     #[cfg_attr(feature = "schema", schemars(range(min = 1, max = LIST_ENTRIES_MAX)))]
     max: Option<usize>,
+    /// Includes every topic that was created before the request began, or fails with status 503.
+    #[serde(default)]
+    require_current: bool,
 }
 
 #[derive(Debug, Default, PartialEq, Eq, Deserialize)]
@@ -109,6 +112,10 @@ async fn topics(door: Door, Query(query): Query<TopicsQuery>) -> Reply {
 
 /// `GET /topic-names`: served locally, so that readers can poll it for new topics every second.
 pub(crate) async fn topic_names(door: Door, Query(query): Query<NamesQuery>) -> Reply {
+    if query.require_current {
+        door.client().confirm_topic_names().await?;
+    }
+
     let is_filtered = query != NamesQuery::default();
     let filter = name_filter(query.contains, query.after, query.max)?;
     let page = door.client().topic_name_page(&filter);

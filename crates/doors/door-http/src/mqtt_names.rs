@@ -25,6 +25,7 @@ use crate::door::Door;
 use crate::error::HttpError;
 use crate::event_source::EVENTS;
 use crate::input::{Json, NoQuery, Reader};
+use crate::publish::conditional::NoPrecondition;
 use crate::record_text::{RecordText, TextPosition};
 use crate::reply::{self, Reply};
 use crate::stream::{begin_event, event, last_event_id};
@@ -45,6 +46,7 @@ type EndReason = Option<HttpError>;
 pub(crate) async fn publish(
     door: Door,
     _: NoQuery,
+    _: NoPrecondition,
     Json(request, mut memory): Json<MqttPublishRequest>,
 ) -> Reply {
     check_name(&request.name).map_err(HttpError::invalid_request)?;

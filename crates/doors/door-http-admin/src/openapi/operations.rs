@@ -148,7 +148,9 @@ fn read() -> Vec<Operation> {
             .query::<FollowQuery>().security(logins(&["tokenInQuery"]))
             .response(101, "Text frames: `SocketFrame` to the client, `PublishLine` from the client.", &[]),
         op("GET /topics/{topic}/last", "last", "Get the newest message of a topic, by timestamp and then by offset")
-            .query::<LastQuery>().ok::<LastAnswer<'_>>("The newest message, or null.")
+            .query::<LastQuery>().request_header("If-None-Match", "require_current", "The `ETag` of an earlier response for this key.")
+            .response(304, "The key has not changed since the version in `If-None-Match`.", &[])
+            .ok::<LastAnswer<'_>>("The newest message, or null.")
             .response_header("ETag", "With `key`: the version of the message, for `If-Match`."),
         browse(op("GET /topics/{topic}/browse", "browse", "Page through a topic, search it, or follow it")).describe(&[
             "Never creates a topic or joins a group. Give at most one of `from`, `cursor` and `since`.",

@@ -24,6 +24,10 @@ use crate::reply::{self, Reply};
 #[derive(Debug)]
 pub(crate) struct Precondition(pub(crate) Option<Condition>);
 
+/// Refuses a condition on a route that publishes, but cannot check one.
+#[derive(Debug)]
+pub(crate) struct NoPrecondition;
+
 /// The options of a conditional publish.
 #[derive(Debug)]
 pub(super) struct ConditionalPublish {
@@ -53,7 +57,14 @@ impl<S: Send + Sync> FromRequestParts<S> for Precondition {
         let condition = match (matches.next(), mismatches.next()) {
             (None, None) => return Ok(Self(None)),
             (Some(tag), None) if tag == "*" => Condition::Present,
-            (Some(tag), None) => parse(opaque_tag(tag))?,
+            (Some(tag), None) => match entity_tags(tag).collect::<Vec<_>>()[..] {
+                [only] => parse(only)?,
+                _ => {
+                    return Err(HttpError::invalid_request(
+                        "a publish accepts only one version in If-Match",
+                    ));
+                }
+            },
             (None, Some(tag)) if tag == "*" => Condition::Absent,
             (None, Some(_)) => {
                 let why = "a publish accepts only '*' in If-None-Match";
@@ -64,6 +75,19 @@ impl<S: Send + Sync> FromRequestParts<S> for Precondition {
         match matches.chain(mismatches).next() {
             None => Ok(Self(Some(condition))),
             Some(_) => Err(several_conditions()),
+        }
+    }
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for NoPrecondition {
+    type Rejection = HttpError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, HttpError> {
+        let why =
+            "this route cannot check a condition; use POST /publish or POST /topics/TOPIC/records";
+        match Precondition::from_request_parts(parts, state).await? {
+            Precondition(None) => Ok(Self),
+            Precondition(Some(_)) => Err(HttpError::invalid_request(why)),
         }
     }
 }
@@ -173,10 +197,11 @@ pub(crate) fn misuse(why: ConditionMisuse) -> HttpError {
     PublishError::InvalidCondition(why).into()
 }
 
-/// Returns the text of an entity tag. Accepts a weak tag too, because a proxy that compresses a response weakens its tag.
-fn opaque_tag(tag: &HeaderValue) -> &str {
-    let tag = tag.to_str().unwrap_or_default();
-    tag.strip_prefix("W/").unwrap_or(tag).trim_matches('"')
+/// Returns the texts of the entity tags in a header. Accepts weak tags too, because a proxy that compresses a response
+/// weakens its tag.
+pub(crate) fn entity_tags(header: &HeaderValue) -> impl Iterator<Item = &str> {
+    let tags = header.to_str().unwrap_or_default().split(',');
+    tags.map(|it| it.trim().trim_start_matches("W/").trim_matches('"'))
 }
 
 fn parse(text: &str) -> Result<Condition, HttpError> {

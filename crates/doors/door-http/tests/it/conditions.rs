@@ -1,5 +1,6 @@
 //! Conditional publishes: `ETag`, `If-Match`, `If-None-Match` and `if_version`.
 
+use reqwest::Method;
 use serde_json::{Value, json};
 
 use crate::ids::{NDJSON, post};
@@ -39,6 +40,33 @@ async fn an_entity_tag_matches_until_its_key_changes() {
     }
     assert_eq!(post(&node, RECORDS, &[("If-Match", "*")], "d").await.0, 200);
     assert_eq!(node.stored("t").await, ["a", "b", "c", "d"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lookup_answers_head_and_a_conditional_get() {
+    let node = node().await;
+    post(&node, RECORDS, &[], "a").await;
+    let tag = entity_tag(&node).await;
+    let head = node.request(Method::HEAD, LAST).send().await;
+    assert_eq!(head.headers()["etag"], tag);
+
+    let status = async || {
+        let request = node.request(Method::GET, LAST);
+        let request = request.header("If-None-Match", format!("\"other\", W/{tag}"));
+        request.send().await.status().as_u16()
+    };
+    assert_eq!(status().await, 304);
+    post(&node, RECORDS, &[], "a").await;
+    assert_eq!(status().await, 200);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lookup_finds_a_binary_key() {
+    let node = node().await;
+    let message = json!({"topic": "t", "key": "/wA=", "key_encoding": "base64", "message": "m"});
+    let receipt = node.post_ok("/publish", message).await;
+    let found = node.get_ok("/topics/t/last?key=%2FwA%3D&key_encoding=base64");
+    assert_eq!(version(&found.await["record"]), version(&receipt));
 }
 
 #[tokio::test(start_paused = true)]
@@ -94,6 +122,7 @@ async fn a_condition_that_cannot_hold_is_refused_and_never_ignored() {
     node.create(json!({"name": "g", "mode": "gossip"})).await;
     let transaction = r#"{"id":"a","messages":[{"topic":"t","key":"k","message":"m"}]}"#;
     let with_field = transaction.replace(r#""key""#, r#""if_version":"absent","key""#);
+    let mqtt = r#"{"name":"a/b","messages":["m"]}"#;
     for (path, headers, body, words) in [
         ("/topics/g/records?key=k", &[IF_ABSENT][..], "m", "gossip"),
         ("/topics/t/records", &[IF_ABSENT], "m", "key"),
@@ -123,6 +152,9 @@ async fn a_condition_that_cannot_hold_is_refused_and_never_ignored() {
         ),
         (RECORDS, &[("If-Match", "\"7\"")], "m", "version"),
         (RECORDS, &[("If-None-Match", "\"7\"")], "m", "'*'"),
+        (RECORDS, &[("If-Match", "\"7\", \"8\"")], "m", "only one"),
+        ("/topics/t/batches", &[IF_ABSENT], "m", "cannot check"),
+        ("/mqtt/publish", &[IF_ABSENT], mqtt, "cannot check"),
         ("/transactions", &[IF_ABSENT], transaction, "transaction"),
         ("/transactions", &[], &with_field, "transaction"),
     ] {
@@ -134,6 +166,13 @@ async fn a_condition_that_cannot_hold_is_refused_and_never_ignored() {
             refused.1
         );
     }
+
+    let with_null = json!({"topic": "t", "key": "k", "message": "m", "if_version": null});
+    let (status, refusal) = node.post("/publish", with_null).await;
+    assert!(
+        status == 400 && refusal.to_string().contains("absent"),
+        "{refusal}"
+    );
 
     node.publish("t", "only").await;
     assert_eq!(node.stored("t").await, ["only"]);
