@@ -214,6 +214,10 @@ impl EndsByTopic {
         is_reached
     }
 
+    pub fn has_gossip(&self) -> bool {
+        self.0.values().any(|ends| ends.awaits_gossip)
+    }
+
     /// Returns whether the reader is in a gossip topic, and has not reached its end.
     pub fn awaits_gossip(&self) -> bool {
         let mut all = self.0.values();

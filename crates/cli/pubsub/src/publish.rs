@@ -70,7 +70,7 @@ async fn publish(args: PublishArgs, context: Context) -> Outcome {
     };
 
     if let Some(condition) = args.if_version {
-        return Box::pin(conditional::run(&topic, condition, &args, context)).await;
+        return Box::pin(conditional::run(&topic, condition, &args, sealing, context)).await;
     }
     match single_message(&args)? {
         Some(message) => publish_one(&topic, message, &args, sealing, context).await,
@@ -213,6 +213,17 @@ fn record_of(message: Bytes, args: &PublishArgs) -> Record {
         headers: headers(args),
         timestamp: None,
     }
+}
+
+/// Returns a function that seals a record, for a request that bypasses the producer.
+fn sealer(sealing: Option<&SealingKeys>) -> Outcome<impl FnMut(&mut Record)> {
+    let key = sealing.map(|it| it.recipients().batch_key()).transpose();
+    let mut key = key.map_err(|error| Failure::failed(error.to_string()))?;
+    Ok(move |record: &mut Record| {
+        if let Some((key, value)) = key.as_mut().zip(record.value.as_mut()) {
+            *value = key.seal(record.key.as_deref(), value).into();
+        }
+    })
 }
 
 fn line_options(args: &PublishArgs) -> Outcome<LineOptions> {

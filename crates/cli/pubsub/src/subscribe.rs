@@ -38,8 +38,8 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hark_client::Client;
 use hark_client::consumer::{Membership, Selection};
+use hark_client::{Backoff, Client, ErrorCode, Request};
 use model::{Timestamp, TopicName};
 use pubsub_records::end_offsets::{EndOffsets, EndsByTopic};
 use pubsub_records::printer::{Output, Printer};
@@ -65,7 +65,7 @@ use self::stdout::StdoutWriter;
 use self::stop::{StopEvents, StopReason};
 use self::topic_reader::{TopicReader, TopicSource};
 use crate::topic_prompt::prompt_topic;
-use crate::unavailable::{UnavailableTopics, check_current};
+use crate::unavailable::{UnavailableTopics, check_current, warn_of_outdated};
 
 const CLUSTER_TIME_TIMEOUT: Duration = Duration::from_secs(2);
 /// The time that `--exec` commands, `--post` requests and the program that reads the output get to finish after a
@@ -145,18 +145,22 @@ async fn subscribe(mut args: SubscribeArgs, context: Context) -> Outcome {
         return mqtt::run(&subscription, &request).await;
     }
     let Some(topic) = subscription.args.only_topic() else {
+        subscription.confirm_topic_names().await?;
         return match combined::run(&subscription).await? {
             Some(()) => Ok(()),
             None => per_topic::run(&subscription).await,
         };
     };
 
-    // `--from last-per-key` does not use end offsets: the node signals when it has sent the newest value of each key.
-    let until = subscription
-        .ends(topic)
-        .await?
-        .filter(|_| !subscription.args.starts_per_key());
-    let reader = subscription.reader(Selection::One(topic.clone()), TopicSource::Alone, until)?;
+    // A snapshot and a queue do not use end offsets: the node signals when it has sent the newest value of each key,
+    // or when the queue is empty.
+    let ends = subscription.ends(topic).await?;
+    let is_gossip = ends.as_ref().is_some_and(EndsByTopic::has_gossip);
+    let until =
+        ends.filter(|_| !subscription.args.starts_per_key() && subscription.args.queue.is_none());
+    let mut reader =
+        subscription.reader(Selection::One(topic.clone()), TopicSource::Alone, until)?;
+    reader.ends_in_gossip = is_gossip;
     subscription.read(reader, subscription.stop_events()?).await
 }
 
@@ -165,16 +169,42 @@ impl Subscription {
         let Some(Until::End) = self.args.until else {
             return Ok(None);
         };
-        let None = &self.args.queue else {
-            return Ok(None);
-        };
         let backoff = initial_backoff(self.args.retry_for);
-        let ends = EndOffsets::ask(&self.client, backoff, topic, &self.args.partition);
-        let ends = ends.await?;
+        let ends = match self.args.queue {
+            None => EndOffsets::ask(&self.client, backoff, topic, &self.args.partition).await?,
+            // A queue works on while a leader is away, and reports its own errors.
+            Some(_) => {
+                match EndOffsets::ask(&self.client, Backoff::lasting(Duration::ZERO), topic, &[])
+                    .await
+                {
+                    Ok(ends) => ends,
+                    Err(_) => return Ok(None),
+                }
+            }
+        };
 
         let what = format!("the end of topic '{topic}'");
         check_current(&what, &ends.outdated, self.args.require_current)?;
         Ok(Some(EndsByTopic::of(topic, ends)))
+    }
+
+    /// Makes the patterns of `--until end` match every topic that exists now, or warns that they may not.
+    async fn confirm_topic_names(&self) -> Outcome {
+        let has_pattern = self.args.topics.iter().any(|it| it.name().is_none());
+        if self.args.until.is_none() || !has_pattern {
+            return Ok(());
+        }
+
+        let request = Request::get(&["topic-names"]).query("max", 1);
+        let request = request.query("require_current", true);
+        match self.client.call_bytes(&request).await {
+            Err(error) if error.code() == Some(ErrorCode::ClusterUnavailable) => {
+                let cause = error.to_string();
+                warn_of_outdated("the list of topics", &cause, self.args.require_current)
+            }
+            // Release 0.4.0 cannot confirm the list. The first poll reports any other error.
+            _ => Ok(()),
+        }
     }
 
     fn stop_events(&self) -> Outcome<StopEvents> {
@@ -226,6 +256,7 @@ impl Subscription {
             until,
             is_at_end: false,
             ends_after_snapshot: args.until.is_some() && args.starts_per_key(),
+            ends_in_gossip: false,
             requires_current: args.require_current && args.until.is_some(),
             held_back: StallDetector::new(args.retry_for),
             overrun: None,

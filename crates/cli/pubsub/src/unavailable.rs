@@ -33,7 +33,11 @@ pub(crate) fn check_current(
     if outdated.is_empty() {
         return Ok(());
     }
-    let text = format!("{what} may be outdated; {}", named(outdated));
+    warn_of_outdated(what, &named(outdated), is_required)
+}
+
+pub(crate) fn warn_of_outdated(what: &str, cause: &str, is_required: bool) -> Outcome {
+    let text = format!("{what} may be outdated; {cause}");
     if is_required {
         return Err(Failure::new(Exit::Busy, text));
     }

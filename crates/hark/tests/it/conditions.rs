@@ -22,6 +22,10 @@ fn a_version_holds_until_its_key_changes() {
         .exits(2)
         .warns("version");
 
+    node.run("pub t x --key k --if-version present --acks 1")
+        .exits(5)
+        .warns("in-sync");
+
     let stored = node.ok("sub t --from earliest --until end --require-current");
     assert_eq!(stored, "one\ntwo\nthree\n");
 }

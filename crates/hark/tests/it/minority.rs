@@ -9,7 +9,8 @@ use test_support::running_time;
 use crate::cluster_commands::until_formed;
 use crate::support::{Node, Signal, cluster, until};
 
-/// Starts three voters with a six-partition topic `t`, kills two, and returns the survivor once it has noticed.
+/// Starts three voters with a six-partition topic `t` and a gossip topic `g`, kills two, and returns the survivor once it
+/// has noticed.
 fn survivor() -> (TempDir, Node) {
     let (directory, mut nodes) = cluster();
     until_formed(&nodes);
@@ -18,6 +19,7 @@ fn survivor() -> (TempDir, Node) {
     });
     // With one replica each, the survivor's partitions stay writable.
     nodes[0].ok("topic create t --partitions 6 --rf 1");
+    nodes[0].ok("topic create g --mode gossip");
     let survivor = nodes.remove(0);
     for dead in &nodes {
         dead.signal(Signal::KILL);
@@ -79,4 +81,24 @@ fn partitions_led_by_the_survivor_still_accept_publishes() {
         running_time() - begun < Duration::from_secs(10),
         "{refused:?}"
     );
+}
+
+#[test]
+fn reading_until_the_end_warns_that_the_node_may_be_outdated() {
+    let (_directory, node) = survivor();
+    node.ok("pub g hello");
+    for (read, cause) in [
+        ("g", "this node is isolated"),
+        ("g --group group", "this node is isolated"),
+        ("g --queue queue", "this node is isolated"),
+        ("g*", "the list of topics may be outdated"),
+    ] {
+        let read = format!("sub {read} --from earliest --until end");
+        let strict = node.run(&format!("{read} --require-current"));
+        strict.exits(6).warns(cause);
+
+        let answer = node.run(&read).exits(0);
+        answer.prints("hello");
+        answer.warns(cause);
+    }
 }

@@ -108,6 +108,14 @@ fn a_message_that_cannot_be_opened_stops_the_consumer_by_default() {
 }
 
 #[test]
+fn a_conditional_publish_is_sealed() {
+    let it = KeyFixture::new();
+    it.ok("pub t secret --key k --seal ours --if-version absent --acks all");
+    assert_eq!(it.ok("last t --key k --open ours"), "secret\n");
+    assert!(!it.ok("last t --json").contains("secret"));
+}
+
+#[test]
 fn a_message_whose_command_fails_is_set_aside_sealed() {
     let it = KeyFixture::new();
     it.ok("pub t secret --key k --seal ours");

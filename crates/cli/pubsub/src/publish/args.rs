@@ -84,7 +84,7 @@ pub struct PublishArgs {
         env = "HARK_PUB_IF_VERSION",
         value_name = "VERSION",
         requires = "key",
-        conflicts_with_all = ["delay", "at", "partition", "acks", "acks_file", "seal", "id_field"]
+        conflicts_with_all = ["delay", "at", "partition", "acks_file", "id_field"]
     )]
     pub(super) if_version: Option<Condition>,
     /// Deliver the messages after this delay, such as `10m`; see `hark topic scheduled`.

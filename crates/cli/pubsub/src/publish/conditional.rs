@@ -6,12 +6,13 @@ use hark_client::{Backoff, BulkReceipt, Message, Request};
 use model::limits::BATCH_BYTES_MAX;
 use model::{Record, TopicName};
 use pubsub_records::publish::input;
+use pubsub_records::sealing::SealingKeys;
 use terminal::context::Context;
 use terminal::exit::{Failure, Outcome};
 use terminal::text::counted;
 use wire::Condition;
 
-use super::{PublishArgs, failure, line_options, open, record_of, single_message};
+use super::{PublishArgs, failure, line_options, open, record_of, sealer, single_message};
 
 const RETRY_FOR_DEFAULT: Duration = Duration::from_secs(60);
 
@@ -19,12 +20,14 @@ pub(super) async fn run(
     topic: &TopicName,
     condition: Condition,
     args: &PublishArgs,
+    sealing: Option<SealingKeys>,
     mut context: Context,
 ) -> Outcome {
-    let records = match single_message(args)? {
+    let mut records = match single_message(args)? {
         Some(message) => vec![record_of(message, args)],
         None => read_lines(args).await?,
     };
+    records.iter_mut().for_each(sealer(sealing.as_ref())?);
 
     // The id of the first message stands for all of them.
     let mut records = records.into_iter();
@@ -32,6 +35,7 @@ pub(super) async fn run(
     let messages = first.into_iter().chain(records.map(Message::from));
     let request = Request::publish_if(topic.as_str(), &condition.to_string(), messages);
     let request = request.map_err(|error| failure(topic, error))?;
+    let request = request.query_opt("acks", args.acks.as_ref().map(|it| &it.0));
 
     // Fail at once if no server is there, as a publish without a condition does.
     context.client.overview().await?;

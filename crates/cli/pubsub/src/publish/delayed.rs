@@ -13,7 +13,7 @@ use terminal::text::counted;
 use terminal::units::Span;
 use tokio::sync::mpsc::Receiver;
 
-use super::{PublishArgs, failure};
+use super::{PublishArgs, failure, sealer};
 
 #[derive(Debug, serde::Serialize)]
 struct Summary<'a> {
@@ -149,14 +149,11 @@ fn converter(
     args: &PublishArgs,
     sealing: Option<&SealingKeys>,
 ) -> Outcome<impl FnMut(Record) -> Result<Message, String>> {
-    let key = sealing.map(|it| it.recipients().batch_key()).transpose();
-    let mut key = key.map_err(|error| Failure::failed(error.to_string()))?;
+    let mut seal = sealer(sealing)?;
     let fields = args.fields();
     Ok(move |mut record: Record| {
         let in_field = fields.apply(&mut record)?;
-        if let Some((key, value)) = key.as_mut().zip(record.value.as_mut()) {
-            *value = key.seal(record.key.as_deref(), value).into();
-        }
+        seal(&mut record);
         Ok(args.message_of(record, in_field))
     })
 }

@@ -49,8 +49,8 @@ pub(super) async fn read(
         *position = after;
         reader.advance_to(&fetched.head.cursor);
         reader.queue_output().await?;
-        reader.check_progress(&fetched.head.cursor, &fetched.head.unavailable)?;
         reader.unavailable.update(fetched.head.unavailable);
+        reader.check_progress(&fetched.head.cursor)?;
         reader.retry.succeeded();
     }
     Ok(Ok(()))

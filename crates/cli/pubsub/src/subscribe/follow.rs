@@ -125,6 +125,7 @@ pub(super) async fn read_events(
             reader.advance_to(parser.last_id());
         }
         reader.queue_output().await?;
+        reader.check_progress(parser.last_id())?;
 
         if let Some(error) = ended {
             if reader.context.client.has_renewed(&response, &error) {

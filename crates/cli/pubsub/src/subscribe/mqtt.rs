@@ -75,6 +75,7 @@ fn check_options(args: &SubscribeArgs) -> Outcome {
         (!args.partition.is_empty(), "--partition", records),
         (args.prefer_replica.is_some(), "--prefer-replica", records),
         (args.order.is_some(), "--order", records),
+        (args.require_current, "--require-current", records),
         (args.filter().is_some(), "--key or --key-prefix", records),
         (
             from.is_some_and(|it| it != "latest"),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use hark_client::consumer::{KeyFilter, Membership, Positions, Selection, Topics};
 use hark_client::{CallError, Request};
-use http_api::{NodeRef, PollAnswer, UnavailableAnswer};
+use http_api::{NodeRef, PollAnswer};
 use pubsub_records::end_offsets::{EndOffsets, EndsByTopic};
 use pubsub_records::printer::Printer;
 use terminal::context::Context;
@@ -27,7 +27,7 @@ use super::stdout::{StdoutWriter, is_reader_gone};
 use super::stop::{StopEvents, StopReason};
 use super::survey::TopicSurvey;
 use crate::group_request;
-use crate::unavailable::{UnavailableTopics, named};
+use crate::unavailable::UnavailableTopics;
 
 pub(super) const FLUSH_TIMEOUT: Duration = Duration::from_millis(500);
 /// The minimum interval between two checks of which topics the group has finished.
@@ -57,6 +57,8 @@ pub(super) struct TopicReader {
     pub is_at_end: bool,
     /// True if `--until end` stops after a snapshot: the retained MQTT messages, or the newest value of each key.
     pub ends_after_snapshot: bool,
+    /// True if `--until end` reads one topic, which is in gossip mode.
+    pub ends_in_gossip: bool,
     /// True if the command fails unless it has read all that was published before it began.
     pub requires_current: bool,
     pub held_back: StallDetector,
@@ -186,13 +188,13 @@ impl TopicReader {
 
     /// Prints the warnings about a poll response. Without a group, also drops its records beyond `--until end`.
     pub(super) fn on_poll(&mut self, answer: &mut PollAnswer<'_>) -> Outcome {
+        let is_member = answer.generation.is_some();
         if let Some(ends) = &mut self.until {
             let topics = Topics::parse(&self.topic, answer)?;
             ends.enter(&topics, &answer.unavailable);
-            if answer.generation.is_none() {
+            if !is_member {
                 ends.drop_beyond(&self.topic, &mut answer.records);
                 self.is_at_end = ends.is_reached(&topics);
-                self.check_progress(&answer.cursor, &answer.unavailable)?;
             } else if ends.is_any_beyond(&self.topic, &answer.records) {
                 self.overrun.get_or_insert_with(Instant::now);
             }
@@ -205,25 +207,34 @@ impl TopicReader {
             None => self.check_topic_exists(&answer.cursor),
         }
         self.printer.gaps(&answer.gaps);
+
+        // A member's cursor also stands still while it waits for its worker, or for the other members.
+        if is_member && answer.unavailable.is_empty() {
+            self.held_back.reset();
+        }
         self.unavailable
             .update(std::mem::take(&mut answer.unavailable));
-        Ok(())
+        self.check_progress(&answer.cursor)
     }
 
-    /// Explains why `--until end` waits at a cursor. Fails if the node does not get the last messages of a gossip topic,
-    /// because nobody knows when it will.
-    pub(super) fn check_progress(
-        &mut self,
-        cursor: &str,
-        unavailable: &[UnavailableAnswer],
-    ) -> Outcome {
-        let Some(ends) = self.until.as_ref().filter(|_| !self.is_at_end) else {
-            return Ok(());
+    /// Explains why `--until end` waits at a cursor. Fails if the last messages of a gossip topic do not reach the node
+    /// in time, because an origin may stay unreachable indefinitely.
+    pub(super) fn check_progress(&mut self, cursor: &str) -> Outcome {
+        let missing = self.unavailable.missing();
+        let awaits_gossip = match &self.until {
+            _ if self.is_at_end => return Ok(()),
+            Some(ends) => ends.awaits_gossip(),
+            // A snapshot and a queue have no end offsets, so only the node can tell that messages are missing.
+            None if self.ends_in_gossip && missing.is_some() => true,
+            None => {
+                self.held_back.reset();
+                return Ok(());
+            }
         };
         self.held_back.update(cursor);
 
-        if !ends.awaits_gossip() {
-            if !unavailable.is_empty() {
+        if !awaits_gossip {
+            if missing.is_some() {
                 self.held_back.reset();
             } else if self.held_back.is_notice_due() {
                 note(
@@ -236,10 +247,8 @@ impl TopicReader {
             return Ok(());
         }
 
-        let cause = match unavailable {
-            [] => "the last messages have not reached this node".to_owned(),
-            _ => format!("messages are missing from {}", named(unavailable)),
-        };
+        let cause = missing.as_deref();
+        let cause = cause.unwrap_or("the last messages have not reached this node");
         let advice = "read through another node, or wait longer with --retry-for";
         Err(Failure::new(Exit::Busy, format!("{cause}; {advice}")))
     }

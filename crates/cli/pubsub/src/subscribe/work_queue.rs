@@ -108,6 +108,11 @@ impl QueueSource {
             match self.take_once(max).await {
                 Ok(records) => {
                     self.reader.retry.succeeded();
+                    // A queue has no cursor, so each message counts as progress.
+                    match &records {
+                        Some(records) if records.is_empty() => self.reader.check_progress("")?,
+                        _ => self.reader.held_back.reset(),
+                    }
                     return Ok(records);
                 }
                 Err(error) => self.reader.retry.pause(error).await?,
@@ -142,7 +147,7 @@ impl QueueSource {
             reader.missing_topic.set(false, reader.topic.as_str());
         } else if let Some(request) = &self.describe {
             let queue: GroupAnswer = reader.context.client.ask(request).await?;
-            if queue.lag == Some(0) {
+            if queue.lag == Some(0) && reader.unavailable.missing().is_none() {
                 return Ok(None);
             }
             let mut findings = queue.diagnosis.iter();
