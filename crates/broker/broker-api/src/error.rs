@@ -260,7 +260,7 @@ pub enum ConditionMisuse {
     #[error("the messages of a transaction cannot have a condition")]
     Transaction,
     #[error(
-        "the key's newest message is in another partition, where timestamps decide; the next one needs a timestamp after {}",
+        "the key's newest message is in another partition or in the future, so the next one needs a timestamp after {}",
         .0.as_millis()
     )]
     Timestamp(Timestamp),

@@ -137,7 +137,9 @@ impl PublishService {
                 Err(PublishError::InvalidCondition(ConditionMisuse::Gossip))
             }
             None => {
-                self.remote.require_version(VERSION_OF_QUEUES).await?;
+                if publish.records.first().and_then(id_of).is_some() {
+                    self.remote.require_version(VERSION_OF_QUEUES).await?;
+                }
                 let append = ConditionalBatch {
                     key: key.clone(),
                     condition,

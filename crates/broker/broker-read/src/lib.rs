@@ -162,8 +162,7 @@ impl ReadService {
         Box::pin(self.decode(request, 0).map_ok(|(polled, _)| polled))
     }
 
-    /// Like [`Self::poll_for_client`], but reads batches of up to `batch_records_max` records whole, and also returns
-    /// those batches.
+    /// Like `poll`, but reads batches of up to `batch_records_max` records whole, and also returns those batches.
     ///
     /// The response may therefore exceed the request's record limit by up to `batch_records_max`. Batches with few
     /// records or a very large payload are not read whole, and neither is any batch if the records are merged by time.
@@ -172,7 +171,7 @@ impl ReadService {
         request: ReadRequest,
         batch_records_max: usize,
     ) -> BoxFuture<'_, Result<(PollResponse, Vec<WholeBatch>), FetchError>> {
-        Box::pin(self.decode_for_client(request, batch_records_max))
+        Box::pin(self.decode(request, batch_records_max))
     }
 
     #[expect(

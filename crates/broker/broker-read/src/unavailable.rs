@@ -14,7 +14,7 @@ use model::{NodeId, Offset, PartitionIndex};
 use sorted::SortedSet;
 use wire::cursor::Cursor;
 
-use super::{ReadService, SharedResponse, WholeBatch};
+use super::{ReadService, SharedResponse};
 use crate::full_disk::has_read_local;
 use crate::multi_topic::{TopicPositions, UnavailablePartitions};
 
@@ -46,32 +46,17 @@ impl ReadService {
         &self,
         request: ReadRequest,
     ) -> BoxFuture<'_, Result<PollResponse, FetchError>> {
-        Box::pin(
-            self.decode_for_client(request, 0)
-                .map_ok(|(polled, _)| polled),
-        )
-    }
-
-    /// Like [`Self::decode`], but also names the origin logs in which this node is behind.
-    pub(crate) fn decode_for_client(
-        &self,
-        request: ReadRequest,
-        batch_records_max: usize,
-    ) -> impl Future<Output = Result<(PollResponse, Vec<WholeBatch>), FetchError>> + Send {
-        let partitions = match &request.positions {
-            ReadPositions::Start { partitions, .. } => Some(partitions.clone()),
-            _ => None,
+        let ReadPositions::Start { partitions, .. } = &request.positions else {
+            return self.poll(request);
         };
+        let partitions = partitions.clone();
 
-        let decoded = self.decode(request, batch_records_max);
-        decoded.map_ok(move |(mut polled, batches)| {
-            if let Some(partitions) = partitions {
-                let served = polled.records.iter().map(|it| it.partition);
-                let missing = self.missing_at(&polled.cursor, partitions.as_deref(), served);
-                add_outages(&mut polled.unavailable, missing);
-            }
-            (polled, batches)
-        })
+        Box::pin(self.decode(request, 0).map_ok(move |(mut polled, _)| {
+            let served = polled.records.iter().map(|it| it.partition);
+            let missing = self.missing_at(&polled.cursor, partitions.as_deref(), served);
+            add_outages(&mut polled.unavailable, missing);
+            polled
+        }))
     }
 
     /// Like [`Self::read`], but also names the origin logs in which this node is behind.
@@ -107,6 +92,11 @@ impl ReadService {
             outages.extend(&lane.topic.name, missing);
         }
         outages
+    }
+
+    /// Returns the origin logs in which a reader at this cursor waits for records that are overdue on this node.
+    pub fn missing_for(&self, cursor: &Cursor) -> Vec<PartitionOutage> {
+        self.missing_at(cursor, None, std::iter::empty())
     }
 
     fn missing_at(

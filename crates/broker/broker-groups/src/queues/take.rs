@@ -147,6 +147,9 @@ impl QueueHost {
             }
             Err(_) => {}
         }
+        if taken.records.is_empty() && taken.unavailable.is_empty() {
+            taken.unavailable = self.services.read.missing_for(state.queue.cursor());
+        }
         taken.gaps = self.take_gaps(&mut state);
         let topic = state
             .queue

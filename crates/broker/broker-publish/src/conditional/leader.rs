@@ -134,18 +134,17 @@ impl PublishService {
         newest: &Delivered,
         timestamp: Timestamp,
     ) -> Result<(), PublishError> {
-        let is_in_one_partition =
-            newest.partition == index && self.topics.keeps_keys_together(topic);
+        // A record from the future may have been dated to outrank one in another partition, which would reappear.
+        let now = self.node.time();
+        let is_in_one_partition = newest.partition == index
+            && self.topics.keeps_keys_together(topic)
+            && newest.record.timestamp <= Some(now.max(timestamp));
         if is_in_one_partition || !self.read.is_in_link(topic, newest) {
             return Ok(());
         }
 
         let uses_append_time = topic.timestamp_rules().uses_append_time;
-        let stored_at = if uses_append_time {
-            self.node.time()
-        } else {
-            timestamp
-        };
+        let stored_at = if uses_append_time { now } else { timestamp };
         match newest.record.timestamp.filter(|it| *it >= stored_at) {
             Some(newest) => Err(PublishError::InvalidCondition(ConditionMisuse::Timestamp(
                 newest,

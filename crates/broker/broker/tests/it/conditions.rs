@@ -16,7 +16,7 @@ use crate::calls::Calls as _;
 use crate::cluster::{ClusterNode, Hub, until_applied};
 use crate::compaction::{compacted, write};
 use crate::fixtures::{
-    assert_code, assert_mentions, keyed, record, replicated_topic, texts, topic,
+    assert_code, assert_mentions, keyed, record, replicated_topic, texts, topic, topic_in_mode,
 };
 use crate::ids::with_id;
 use crate::node::{Engine, Node, on_both_engines};
@@ -331,7 +331,11 @@ async fn a_retry_gets_its_receipt_after_a_change_to_gossip_mode() {
 
 #[tokio::test(start_paused = true)]
 async fn a_condition_waits_for_the_late_messages_of_a_hub_that_missed_the_change() {
-    let (hub, nodes, name) = Hub::with_gossip_topic(3, 3).await;
+    let (hub, nodes) = Hub::of(3).await;
+    let name = nodes[0]
+        .create(topic_in_mode("t", Mode::Gossip, None))
+        .await
+        .name;
     let away = &nodes[2];
     set(&nodes[0], &name, "old").await;
     let old = unchanged(&look_up(away, &name).await);

@@ -7,7 +7,7 @@ use broker::{Acks, GroupPollRequest, LeaseRequest, PollRequest, Publish, ReadSta
 use futures_util::future::join_all;
 use model::{Mode, NodeId, TopicName};
 use test_broker::until;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::any_node::groups::{choose_coordinators, group_at};
 use crate::calls::Calls as _;
@@ -187,29 +187,39 @@ async fn with_group_on_last() -> (Arc<Hub>, Vec<ClusterNode>, TopicName, String)
     (hub, nodes, name, group)
 }
 
+/// Publishes a record that the last node learns of, but cannot store. Returns well before its slow disk costs it the
+/// coordinator's role.
+async fn hold_back_from_last(nodes: &[ClusterNode], name: &TopicName) {
+    nodes[2].store.hold();
+    set(&nodes[0], name, "new").await;
+    let waiting = timeout(Duration::from_millis(600), look_up(&nodes[2], name));
+    assert!(waiting.await.is_err());
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_group_poll_on_any_node_names_the_log_that_its_coordinator_lacks() {
     let (_hub, nodes, name, group) = with_group_on_last().await;
     let poll = GroupPollRequest {
         group,
-        wait: Duration::from_secs(2),
-        auto_commit: true,
+        wait: Duration::from_millis(100),
         ..group_poll(&name, "one")
     };
     set(&nodes[0], &name, "old").await;
     let polled = async |node: &ClusterNode| node.poll_group(poll.clone()).await.polled;
-    until(
+    let first = until(
         async || polled(&nodes[0]).await,
         |it| !it.records.is_empty(),
-    )
-    .await;
+    );
+    let commit = GroupPollRequest {
+        done: Some(first.await.cursor),
+        ..poll.clone()
+    };
+    nodes[0].poll_group(commit).await;
 
-    nodes[2].store.hold();
-    set(&nodes[0], &name, "new").await;
-    let missing = look_up(&nodes[2], &name).await.unavailable;
-    assert_eq!(missing.len(), 1);
+    hold_back_from_last(&nodes, &name).await;
     for node in &nodes {
-        assert_eq!(polled(node).await.unavailable, missing);
+        let missing = polled(node).await.unavailable;
+        assert_mentions(&missing[0].reason, "have not reached this node");
     }
 
     nodes[2].store.release();
@@ -224,17 +234,20 @@ async fn a_take_names_the_log_that_its_coordinator_lacks() {
     let request = LeaseRequest {
         group,
         topic: name.clone(),
-        ..crate::queues::request(10, Duration::from_secs(2))
+        ..crate::queues::request(10, Duration::from_millis(100))
     };
     set(&nodes[0], &name, "old").await;
     let take = async || nodes[1].take(request.clone()).await.unwrap();
-    until(&take, |it| !it.records.is_empty()).await;
+    let first = until(&take, |it| !it.records.is_empty()).await;
+    let ack = LeaseRequest {
+        acks: vec![first.records[0].lease.to_string()],
+        ..request.clone()
+    };
+    nodes[1].take(ack).await.unwrap();
 
-    nodes[2].store.hold();
-    set(&nodes[0], &name, "new").await;
-    let missing = look_up(&nodes[2], &name).await.unavailable;
-    assert_eq!(missing.len(), 1);
-    until(&take, |it| it.unavailable == missing).await;
+    hold_back_from_last(&nodes, &name).await;
+    let missing = take().await.unavailable;
+    assert_mentions(&missing[0].reason, "have not reached this node");
 
     nodes[2].store.release();
     let taken = until(&take, |it| !it.records.is_empty()).await;

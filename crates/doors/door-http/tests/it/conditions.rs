@@ -153,7 +153,12 @@ async fn a_condition_that_cannot_hold_is_refused_and_never_ignored() {
         (RECORDS, &[("If-Match", "\"7\"")], "m", "version"),
         (RECORDS, &[("If-None-Match", "\"7\"")], "m", "'*'"),
         (RECORDS, &[("If-Match", "\"7\", \"8\"")], "m", "only one"),
-        ("/topics/t/batches", &[IF_ABSENT], "m", "cannot check"),
+        (
+            "/topics/t/batches?partition=0",
+            &[IF_ABSENT],
+            "m",
+            "cannot check",
+        ),
         ("/mqtt/publish", &[IF_ABSENT], mqtt, "cannot check"),
         ("/transactions", &[IF_ABSENT], transaction, "transaction"),
         ("/transactions", &[], &with_field, "transaction"),
