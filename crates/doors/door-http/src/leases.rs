@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use broker::{LeaseAnswer, LeaseRequest, LeaseResult, LeasedRecord, Verdict};
+use broker::{LeaseAnswer, LeaseRequest, LeaseResponse, LeaseResult, LeasedRecord, Verdict};
 use door::{millis, take_limit, wait_time};
 use http_api::{
     AckRequest, ExtendRequest, LeaseResultAnswer, LeasedRecordAnswer, LeasesAnswer, NackRequest,
@@ -10,7 +10,6 @@ use http_api::{
 };
 use listener::UNCOUNTED_BYTES;
 use model::Timestamp;
-use tokio::time::{Instant, sleep_until};
 
 use crate::convert::{gap_answer, unavailable};
 use crate::door::Door;
@@ -19,10 +18,6 @@ use crate::input::{Json, NoQuery, Reader, topic_name};
 use crate::paced;
 use crate::poll::group_start;
 use crate::reply::{self, Reply};
-
-/// The time after the start of a take before which a half-closed connection does not cancel it. Some clients close
-/// their sending side right after the request, and still read the response.
-const CANCEL_DELAY: Duration = Duration::from_millis(50);
 
 /// `POST /take`: acknowledges leases, then waits for messages like a poll.
 pub(crate) async fn take(
@@ -37,18 +32,11 @@ pub(crate) async fn take(
     drop(memory);
 
     reader.connection.allow_parking();
-    let earliest_cancel = Instant::now() + CANCEL_DELAY;
-    let closed = async {
-        reader.connection.half_closed().await;
-        sleep_until(earliest_cancel).await;
-    };
     let taken = tokio::select! {
         biased;
+        // Cancelling the take gives back the leases that it has got so far.
+        () = reader.connection.half_closed() => Box::pin(take_half_closed(&door, &reader, &take)).await?,
         taken = door.wait_for_records(door.client().take(take.clone())) => taken??,
-        // The worker has closed its connection and has probably exited, so stop waiting: a message leased to it would
-        // use up a delivery attempt. In case the worker is still reading, respond at once with the results of its acks
-        // and the messages that are ready.
-        () = closed, if !take.wait.is_zero() => door.client().take(LeaseRequest { wait: Duration::ZERO, ..take.clone() }).await?,
     };
 
     let mut answer = TakeAnswer {
@@ -69,6 +57,26 @@ pub(crate) async fn take(
     }
     answer.records = taken.records.iter().map(leased_record).collect();
     reply::ok(&answer)
+}
+
+/// Serves a worker that has closed its sending side. It has probably given up, and a message leased to it would use up an
+/// attempt. If it turns out to be reading, it gets the messages that are ready.
+async fn take_half_closed(
+    door: &Door,
+    reader: &Reader,
+    take: &LeaseRequest,
+) -> Result<LeaseResponse, HttpError> {
+    if !take.acks.is_empty() {
+        // The acks count even if the worker has gone. Otherwise the take below repeats them, and reports their results.
+        let _ = answer(door, take.group.clone(), take.acks.clone(), Verdict::Ack).await;
+    }
+    reader.connection.still_reading().await;
+
+    let take = LeaseRequest {
+        wait: Duration::ZERO,
+        ..take.clone()
+    };
+    Ok(door.client().take(take).await?)
 }
 
 pub(crate) async fn ack(door: Door, _: NoQuery, Json(request, _memory): Json<AckRequest>) -> Reply {

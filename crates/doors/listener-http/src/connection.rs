@@ -3,8 +3,6 @@
 use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
-use hyper::Version;
-
 use tokio::sync::Notify;
 
 /// An HTTP connection. It counts against the connection limit until its last reference is dropped.
@@ -12,11 +10,10 @@ use tokio::sync::Notify;
 pub struct Connection {
     accepted: listener::Connection,
     phase: AtomicU8,
-    /// True if the current request uses HTTP/1.0, which has no interim (1xx) responses.
-    pub(crate) is_http_10: AtomicBool,
     /// True if hyper has written all its output to the socket.
     is_flushed: AtomicBool,
     pub(crate) half_closed: Notify,
+    pub(crate) still_reading: Notify,
 }
 
 /// The state of a connection, which selects its read timeout.
@@ -42,9 +39,9 @@ impl Connection {
         Self {
             accepted,
             phase: AtomicU8::new(Phase::Head as u8),
-            is_http_10: AtomicBool::new(false),
             is_flushed: AtomicBool::new(true),
             half_closed: Notify::new(),
+            still_reading: Notify::new(),
         }
     }
 
@@ -66,6 +63,12 @@ impl Connection {
         self.half_closed.notified().await;
     }
 
+    /// Completes once a half-closed client has accepted a probe, within a second. If the client has disconnected instead,
+    /// its request is dropped.
+    pub async fn still_reading(&self) {
+        self.still_reading.notified().await;
+    }
+
     /// Marks the current request as a long poll. An HTTP/1 connection may then be parked: it frees hyper's buffers
     /// until the response is ready.
     pub fn allow_parking(&self) {
@@ -76,12 +79,6 @@ impl Connection {
 
     pub fn close_after_flush(&self) {
         self.enter(Phase::Closing);
-    }
-
-    pub(crate) fn begin_request(&self, version: Version) {
-        self.is_http_10
-            .store(version < Version::HTTP_11, Ordering::Release);
-        self.enter(Phase::Serving);
     }
 
     pub(crate) fn is_flushed(&self) -> bool {

@@ -68,7 +68,7 @@ async fn run_hyper(
 ) -> Option<Box<Socket>> {
     let connection = Arc::clone(&socket.connection);
     let service = service_fn(|request: Request<Incoming>| {
-        connection.begin_request(request.version());
+        connection.enter(Phase::Serving);
         exchange.begin(request, |request| handler.handle(request, &connection));
         poll_fn(|cx| exchange.poll_response(cx))
             .map(|response| Ok::<_, Infallible>(TrackedBody::of(response, &connection)))

@@ -153,6 +153,9 @@ impl AsyncWrite for Socket {
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
         this.connection.set_flushed(false);
+        if let Some(count) = this.half_closed.take_sent_ahead() {
+            return Poll::Ready(Ok(count));
+        }
         Pin::new(&mut this.stream).poll_write(cx, buf)
     }
 
@@ -163,6 +166,9 @@ impl AsyncWrite for Socket {
     ) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
         this.connection.set_flushed(false);
+        if let Some(count) = this.half_closed.take_sent_ahead() {
+            return Poll::Ready(Ok(count));
+        }
         Pin::new(&mut this.stream).poll_write_vectored(cx, bufs)
     }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
@@ -41,8 +42,6 @@ async fn half_closed_clients_get_their_responses() {
         let mut publish =
             send_and_half_close(&node, &format!("POST /publish HTTP/{version}"), &rest).await;
         let receipt = read_until(&mut publish, "\"offset\"").await;
-        // On a busy machine the receipt is late, and the client is probed first.
-        let receipt = receipt.trim_start_matches("HTTP/1.1 100 Continue\r\n\r\n");
         assert!(
             receipt.starts_with(&format!("HTTP/{version} 200")),
             "{receipt}"
@@ -50,16 +49,13 @@ async fn half_closed_clients_get_their_responses() {
         let mut poll =
             send_and_half_close(&node, &format!("GET /poll?topic=t HTTP/{version}"), "\r\n").await;
         waiting_polls(&node, 1).await;
-        // Long enough for the node to probe the client.
-        tokio::time::sleep(Duration::from_millis(700)).await;
-        let probe = match version {
-            "1.1" => read_until(&mut poll, "100 Continue").await,
-            _ => String::new(),
-        };
+        let probe = read_until(&mut poll, "H").await;
         node.publish("t", "news").await;
         let polled = probe + &read_until(&mut poll, "news").await;
-        let interim = polled.matches("100 Continue").count();
-        assert_eq!(interim, usize::from(version == "1.1"), "{polled}");
+        assert!(
+            polled.starts_with(&format!("HTTP/{version} 200")),
+            "{polled}"
+        );
     }
     let mut stream = send_and_half_close(&node, "GET /topics/t/stream HTTP/1.1", "\r\n").await;
     read_until(&mut stream, "heartbeat").await;
@@ -109,6 +105,34 @@ async fn a_take_gets_ready_messages_but_does_not_wait() {
             }
             assert!(started.elapsed() < TIMEOUT);
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_closed_connection_gets_no_lease() {
+    let node = node().await;
+    let take = json!({"topic": "t", "group": "q", "lease_ms": 600_000});
+    node.publish("t", "first").await;
+    node.post_ok("/take", take.clone()).await;
+
+    for (version, timeout_ms) in [("1.0", 0), ("1.0", 60_000), ("1.1", 0), ("1.1", 60_000)] {
+        node.publish("t", "job").await;
+        let mut body = take.clone();
+        body["timeout_ms"] = timeout_ms.into();
+        let body = body.to_string();
+
+        // Corking sends the request and the end of the connection in one segment, as a paused node finds them.
+        let mut stream = std::net::TcpStream::connect(node.address).unwrap();
+        socket2::SockRef::from(&stream).set_tcp_cork(true).unwrap();
+        let head = format!("POST /take HTTP/{version}\r\nhost: localhost\r\n");
+        let request = format!("{head}content-length: {}\r\n\r\n{body}", body.len());
+        std::io::Write::write_all(&mut stream, request.as_bytes()).unwrap();
+        drop(stream);
+        // Long enough for the node to probe the client, and to serve it if it does not notice the reset.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+
+        let taken = node.post_ok("/take", take.clone()).await;
+        assert_eq!(taken["records"][0]["attempt"], 1, "{version} {timeout_ms}");
     }
 }
 
