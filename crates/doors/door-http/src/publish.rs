@@ -2,6 +2,7 @@
 
 mod bulk;
 pub(crate) mod conditional;
+mod each;
 mod idempotency_key;
 mod kept_headers;
 mod lines;
@@ -155,6 +156,21 @@ pub struct RecordsQuery {
     /// Publishes only if the key's newest message has this `version`, or with `absent` or `present` only if the key has no
     /// value or has one. Otherwise the status is 412. NDJSON lines must all have one key, and all or none are stored.
     if_version: Option<String>,
+    /// With NDJSON: true to publish up to 1,000 lines independently. The response has a receipt or an error for each.
+    each: Option<bool>,
+}
+
+impl RecordsQuery {
+    fn check_for_lines(&self) -> Result<(), HttpError> {
+        let why = if self.key.is_some() {
+            "NDJSON lines carry their own keys: leave out 'key'"
+        } else if self.keep_headers.is_some() || self.id_header.is_some() {
+            "NDJSON lines carry their own headers and ids: leave out 'keep_headers' and 'id_header'"
+        } else {
+            return Ok(());
+        };
+        Err(HttpError::invalid_query(why))
+    }
 }
 
 /// `POST /topics/{topic}/records`: the body is one message, whatever its type, unless it is NDJSON.
@@ -186,16 +202,17 @@ pub(crate) async fn records(
     let acks = query.acks.into();
     let limit = door.limits().body_bytes_max;
     if is_many {
-        if query.key.is_some() {
-            let message = "NDJSON lines carry their own keys: leave out 'key'";
-            return Err(HttpError::invalid_query(message));
-        }
-        if query.keep_headers.is_some() || query.id_header.is_some() {
-            let message = "NDJSON lines carry their own headers and ids: leave out 'keep_headers' and 'id_header'";
-            return Err(HttpError::invalid_query(message));
-        }
-
+        query.check_for_lines()?;
         let id = id.into_prefix()?;
+        if query.each == Some(true) {
+            if condition.is_some() || id.is_some() || acks == Acks::None {
+                let why = "'each' excludes a condition, an Idempotency-Key and 'acks=0'";
+                return Err(HttpError::invalid_query(why));
+            }
+            let (lines, memory) = BodyReader::whole(body, coding, door.budget(), limit).await?;
+            let publish = each::publish_each(&door, topic, placement, acks, lines, memory);
+            return Box::pin(publish).await;
+        }
         if let Some(condition) = condition {
             let (lines, memory) = BodyReader::whole(body, coding, door.budget(), limit).await?;
             let publish = ConditionalPublish::new(topic, placement, condition, acks);

@@ -59,6 +59,7 @@ fn publishing(schemas: &mut Components) {
         "topic": "orders", "partition": 3, "offset": 41, "timestamp": TIME, "mode": "leader", "epoch": 0, "copies": 1,
         "duplicate": true, "last_offset": 49,
     }));
+    schemas.add::<LineResults>(&json!({"results": [{"error": {"code": "invalid_json", "message": "expected value"}}]}));
     schemas.add::<PartitionReceipt>(&json!({"partition": 0, "count": 2, "first_offset": 10, "last_offset": 12}));
     schemas.add::<BulkReceipt>(&json!({
         "topic": "orders", "count": 2, "partitions": [{"partition": 0, "count": 2, "first_offset": 10,

@@ -65,8 +65,8 @@ fn publish() -> Vec<Operation> {
             .request_header("If-Match", "acks", if_match).request_header("If-None-Match", "acks", if_none_match)
             .body_as(OCTETS, binary("One message. Every content type other than NDJSON is treated this way."))
             .body_as("application/x-ndjson", reference::<PublishLine<'_>>())
-            .response(200, "On disk: a `Receipt` or `ScheduleReceipt` for raw bytes, a `BulkReceipt` for NDJSON.", &[(JSON, json!({
-                "oneOf": [reference::<Receipt>(), reference::<BulkReceipt>(), reference::<ScheduleReceipt>()],
+            .response(200, "On disk: a `Receipt` or `ScheduleReceipt` for raw bytes, a `BulkReceipt` for NDJSON. With `each`, `LineResults`.", &[(JSON, json!({
+                "oneOf": [reference::<Receipt>(), reference::<BulkReceipt>(), reference::<ScheduleReceipt>(), reference::<LineResults>()],
             }))])
             .status::<BulkReceipt>(202, accepted),
         op("HEAD /topics/{topic}/records", "probeRecords", "Check the right to publish, as some senders of webhooks do")

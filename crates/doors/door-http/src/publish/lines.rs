@@ -201,7 +201,7 @@ impl Chunk {
     }
 }
 
-fn lines(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
+pub(super) fn lines(mut rest: &[u8]) -> impl Iterator<Item = &[u8]> {
     std::iter::from_fn(move || {
         let end = memchr(b'\n', rest).map_or(rest.len(), |at| at + 1);
         let (line, after) = rest.split_at_checked(end)?;

@@ -22,6 +22,7 @@ mod client;
 mod conditions;
 mod console;
 mod cross_site;
+mod each;
 mod fan_out;
 mod groups;
 mod half_closed;

@@ -257,7 +257,7 @@ fn query_parameter(name: &str, cursor: &str) -> String {
         "subscribe" => "true",
         "mode" => "gossip",
         "contains" | "prefix" | "filter" => "r",
-        "degraded" | "failed" | "topic_ids" | "online" => "true",
+        "degraded" | "each" | "failed" | "topic_ids" | "online" => "true",
         "sort" => "lag",
         // These would commit offsets.
         "group" => return format!("group={GROUP}&consumer=c&cursor={cursor}"),
