@@ -5,8 +5,9 @@ import pkgutil
 from ._client import AsyncHark, Hark
 from ._errors import AuthError, ConflictError, HarkError, InvalidError, NotFoundError, Reject, TimedOutError, UnavailableError
 from ._messages import Gap, Job, Message, Receipt
-from ._publishing import AsyncProducer, AsyncTransaction, Producer, Transaction
+from ._producer import AsyncProducer, Producer
 from ._reading import AsyncSubscription, Subscription
+from ._transactions import AsyncTransaction, Transaction
 
 # The generated code for gRPC is `hark.v1`, in another directory of `sys.path`.
 __path__ = pkgutil.extend_path(__path__, __name__)

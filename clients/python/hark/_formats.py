@@ -4,8 +4,10 @@ import base64
 import struct
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from functools import cache
+from functools import lru_cache
 from itertools import islice
+
+from ._checksum import crc32c
 
 BATCH_HEADER_BYTES = 61
 # The maximum size that a record adds to its fields: length, attributes, timestamp delta and offset delta.
@@ -20,18 +22,39 @@ _SNAPSHOT = 3
 _SEVERAL_TOPICS = 48
 
 
+class _Sizes(dict[int, bytes]):
+    """Lengths and offset deltas as zigzag varints. The common ones are encoded once."""
+
+    def __missing__(self, size: int) -> bytes:
+        encoded = _varint(2 * size)
+        if size < 1 << 14:
+            self[size] = encoded
+        return encoded
+
+
+_SIZES = _Sizes()
+
+
 def record_fields(key: bytes | None, value: bytes | None, headers: Sequence[tuple[bytes, bytes | None]]) -> bytes:
-    """Encodes the part of a record that does not depend on its batch."""
-    pairs = (_sized(name) + _sized(text) for name, text in headers)
-    return b"".join([_sized(key), _sized(value), _varint(2 * len(headers)), *pairs])
+    """Encodes the part of a record that does not depend on its batch. The length of None is -1."""
+    fields = (b"\1" if key is None else _SIZES[len(key)] + key) + (b"\1" if value is None else _SIZES[len(value)] + value)
+    if not headers:
+        return fields + b"\0"
+    return b"".join([fields, _SIZES[len(headers)], *(_sized(name) + _sized(text) for name, text in headers)])
 
 
 def batch(records: Sequence[bytes], timestamp: int, producer_id: int, epoch: int, sequence: int) -> bytes:
-    header = struct.pack(">hiqqqhii", 0, len(records) - 1, timestamp, timestamp, producer_id, epoch, sequence, len(records))
-    checked = header + b"".join(_sized(b"\0\0" + _varint(2 * n) + fields) for n, fields in enumerate(records))
-    return struct.pack(">qiibI", 0, 9 + len(checked), -1, 2, _crc32c(checked)) + checked
+    parts = [struct.pack(">hiqqqhii", 0, len(records) - 1, timestamp, timestamp, producer_id, epoch, sequence, len(records))]
+    for index, fields in enumerate(records):
+        delta = _SIZES[index]
+        # The attributes and the timestamp delta are zero.
+        parts += (_SIZES[len(fields) + len(delta) + 2], b"\0\0", delta, fields)
+
+    checked = b"".join(parts)
+    return struct.pack(">qiibI", 0, 9 + len(checked), -1, 2, crc32c(checked)) + checked
 
 
+@lru_cache(maxsize=4096)
 def partition_of(key: bytes, partitions: int) -> int:
     """Chooses a partition with murmur2, as Hark and Kafka do."""
     if partitions == 1:
@@ -96,6 +119,13 @@ class Cursor:
     def awaits_topic(self) -> bool:
         return self.head == bytes([_ONE_TOPIC]) + bytes(16)
 
+    def positions_in(self, topic_id: str) -> dict[int, int] | None:
+        """Returns the positions in the topic with this id, or None if the cursor is not in that topic."""
+        wanted = bytes.fromhex(topic_id)
+        if self.head[0] == _SEVERAL_TOPICS:
+            return self.topics.get(wanted[:8])
+        return self.topics[b""] if self.head[1:] == wanted else None
+
     @property
     def is_resolved(self) -> bool:
         return all(UNRESOLVED_END not in positions.values() for positions in self.topics.values())
@@ -120,7 +150,7 @@ class Cursor:
                 for partition, offset in sorted(positions.items()):
                     data += (_varint(partition) if is_sparse else b"") + _varint(offset)
 
-        return base64.urlsafe_b64encode(data + struct.pack(">I", _crc32c(data))).decode().rstrip("=")
+        return base64.urlsafe_b64encode(data + struct.pack(">I", crc32c(data))).decode().rstrip("=")
 
 
 def _read_positions(data: Iterator[int]) -> dict[int, int]:
@@ -168,7 +198,7 @@ def _runs(positions: dict[int, int]) -> bytes:
 
 def _sized(data: bytes | None) -> bytes:
     """Prefixes the length as a zigzag varint, which is -1 for None."""
-    return b"\1" if data is None else _varint(2 * len(data)) + data
+    return b"\1" if data is None else _SIZES[len(data)] + data
 
 
 def _varint(number: int) -> bytes:
@@ -187,34 +217,3 @@ def _read_varint(data: Iterator[int]) -> int:
         number |= (byte & 0x7F) << shift
         shift += 7
     return number | byte << shift
-
-
-def _crc32c(data: bytes | bytearray) -> int:
-    """Computes CRC-32C by folding, on one large integer. A loop over the bytes would take most of a producer's time."""
-    state = int.from_bytes(data, "little") ^ 0xFFFFFFFF
-    bits = 8 * len(data)
-
-    while bits > 64:
-        # The leading bits move by `distance`, multiplied by x^distance modulo the polynomial, which keeps the remainder.
-        distance = 1 << (bits - 1).bit_length() - 1
-        count = min(bits - distance, distance - 32)
-        leading = state & (1 << count) - 1
-        state >>= count
-        bits -= count
-        for exponent in _power_of_x(distance):
-            state ^= leading << distance - count - exponent
-
-    for _ in range(bits):
-        state = state >> 1 ^ (0x82F63B78 if state & 1 else 0)
-    return state ^ 0xFFFFFFFF
-
-
-@cache
-def _power_of_x(power_of_two: int) -> list[int]:
-    """Returns the exponents in that power of x, modulo the polynomial of CRC-32C."""
-    if power_of_two == 1:
-        return [1]
-    square = sum(1 << 2 * exponent for exponent in _power_of_x(power_of_two // 2))
-    while square >> 32:
-        square ^= 0x11EDC6F41 << square.bit_length() - 33
-    return [exponent for exponent in range(32) if square >> exponent & 1]

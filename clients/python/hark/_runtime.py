@@ -9,18 +9,13 @@ import inspect
 import logging
 import os
 import threading
-from collections.abc import Awaitable, Callable, Coroutine
-from functools import partial
+from collections.abc import AsyncIterator, Callable, Coroutine
 from typing import Any, TypeVar
 
-import httpx
-
-from ._errors import HarkError
+from ._pool import Pool
+from ._sockets import AsyncStream, BlockingStream
 
 T = TypeVar("T")
-
-# The unused connections that a client keeps.
-IDLE_MAX = 32
 
 log = logging.getLogger("hark")
 
@@ -47,10 +42,16 @@ class BlockingRuntime:
             return self._event.wait(seconds)
 
     class Task:
-        def __init__(self, work: Coroutine[Any, Any, None]) -> None:
+        def __init__(self, work: Coroutine[Any, Any, None], *, delays_exit: bool = False) -> None:
+            """With `delays_exit`, the interpreter waits for the task before it exits."""
             self._error: BaseException | None = None
-            self._thread = threading.Thread(target=self._main, args=[work], name="hark", daemon=True)
-            self._thread.start()
+            self._thread = threading.Thread(target=self._main, args=[work], name="hark", daemon=not delays_exit)
+            # Once the interpreter has begun to exit, it waits for no new thread, or refuses to start one.
+            self._is_inline = delays_exit and not threading.main_thread().is_alive()
+            if self._is_inline:
+                self._main(work)
+            else:
+                self._thread.start()
 
         def _main(self, work: Coroutine[Any, Any, None]) -> None:
             try:
@@ -62,35 +63,38 @@ class BlockingRuntime:
             """Does nothing, because a thread cannot be cancelled."""
 
         async def join(self) -> None:
-            self._thread.join()
+            if not self._is_inline:
+                self._thread.join()
             if self._error:
                 raise self._error
 
-    def __init__(self, options: dict[str, Any]) -> None:
-        self._http = httpx.Client(**options)
-        self._options = options
-        self._process = os.getpid()
+    connect = staticmethod(BlockingStream.connect)
 
-    async def send(self, request: httpx.Request) -> httpx.Response:
-        if self._process != os.getpid():
-            # A forked process must not use its parent's connections.
-            self._http = httpx.Client(**self._options)
-            self._process = os.getpid()
-        return self._http.send(request)
+    def __init__(self) -> None:
+        self._pools: dict[int, Pool] = {}
+
+    def scope(self) -> object:
+        """Identifies the place in which a task that starts now keeps running."""
+        return os.getpid()
+
+    async def pool(self) -> Pool:
+        # A forked process must not use its parent's connections.
+        process = os.getpid()
+        return self._pools.get(process) or self._pools.setdefault(process, Pool())
 
     async def close(self) -> None:
-        self._http.close()
+        if pool := self._pools.pop(os.getpid(), None):
+            pool.close()
 
-    def handler(self, function: Callable[[T], object]) -> Callable[[T], Awaitable[object]]:
-        """Wraps a handler. Checks it up front, because a worker would otherwise use up the attempts of every job."""
+    def check_handler(self, function: object) -> None:
+        """Checks a handler up front, because a worker would otherwise use up the attempts of every job."""
         if not callable(function) or inspect.iscoroutinefunction(function):
             raise TypeError("the handler must be a plain function; for `async def`, use AsyncHark")
-        return partial(self.call, function)
 
     async def call(self, function: Callable[..., Any], *arguments: object) -> Any:
         """Runs a function of the application."""
         result = function(*arguments)
-        if inspect.iscoroutine(result):
+        if result is not None and inspect.iscoroutine(result):
             result.close()
             raise TypeError(f"{function!r} returned a coroutine, which needs AsyncHark")
         return result
@@ -104,7 +108,7 @@ class AsyncRuntime:
 
         def set(self) -> None:
             self._is_set = True
-            if self._future and not self._future.done():
+            if self._future and not self._future.done() and not self._future.get_loop().is_closed():
                 self._future.set_result(None)
 
         def is_set(self) -> bool:
@@ -118,43 +122,51 @@ class AsyncRuntime:
             return self._is_set
 
     class Task:
-        def __init__(self, work: Coroutine[Any, Any, None]) -> None:
+        def __init__(self, work: Coroutine[Any, Any, None], *, delays_exit: bool = False) -> None:
+            """`asyncio.run` waits for every task after cancelling it, so `delays_exit` is up to the task itself."""
             self._task = asyncio.create_task(work)
             self.cancel = self._task.cancel
 
         async def join(self) -> None:
-            await asyncio.wait([self._task])
+            if not self._task.done():
+                await asyncio.wait([self._task])
             if not self._task.cancelled():
                 self._task.result()
 
-    def __init__(self, options: dict[str, Any]) -> None:
-        self._options = options
-        self._idle: list[httpx.AsyncClient] = []
-        self._idle_max = IDLE_MAX
+    connect = staticmethod(AsyncStream.connect)
 
-    async def send(self, request: httpx.Request) -> httpx.Response:
-        # An httpx pool scans all its connections at each step, so each concurrent request has a pool of its own.
-        http = self._idle.pop() if self._idle else httpx.AsyncClient(**self._options)
-        try:
-            return await http.send(request)
-        finally:
-            if len(self._idle) < self._idle_max:
-                self._idle.append(http)
-            else:
-                await http.aclose()
+    def __init__(self) -> None:
+        # A connection belongs to one event loop, but a client may outlive that, as in a suite of tests.
+        self._pools: dict[asyncio.AbstractEventLoop, tuple[Pool, AsyncIterator[None]]] = {}
+
+    def scope(self) -> object:
+        return asyncio.get_running_loop()
+
+    async def pool(self) -> Pool:
+        loop = asyncio.get_running_loop()
+        if known := self._pools.get(loop):
+            return known[0]
+
+        for closed in [it for it in list(self._pools) if it.is_closed()]:
+            self._pools.pop(closed, None)
+        pool = Pool()
+        guard = _close_with_loop(pool)
+        self._pools[loop] = (pool, guard)
+        await anext(guard)
+        return pool
 
     async def close(self) -> None:
-        self._idle_max = 0
-        while self._idle:
-            await self._idle.pop().aclose()
+        if known := self._pools.pop(asyncio.get_running_loop(), None):
+            await anext(known[1], None)
 
-    def handler(self, function: Callable[[T], object]) -> Callable[[T], Awaitable[object]]:
-        return partial(self.call, function)
+    def check_handler(self, function: object) -> None:
+        if not callable(function):
+            raise TypeError("the handler must be a function")
 
     async def call(self, function: Callable[..., Any], *arguments: object) -> Any:
         result = function(*arguments)
         try:
-            return await result if inspect.isawaitable(result) else result
+            return await result if result is not None and inspect.isawaitable(result) else result
         except asyncio.CancelledError as error:
             # Awaiting another, cancelled task raises this too. Python 3.10 cannot tell the two cases apart.
             if getattr(asyncio.current_task(), "cancelling", lambda: True)():
@@ -162,32 +174,23 @@ class AsyncRuntime:
             raise RuntimeError(f"{function!r} awaited something that was cancelled") from error
 
 
+async def _close_with_loop(pool: Pool) -> AsyncIterator[None]:
+    """An event loop has no hook for its end, but `asyncio.run` finishes the suspended generators."""
+    try:
+        yield
+    finally:
+        pool.close()
+
+
 Runtime = BlockingRuntime | AsyncRuntime
+Event = BlockingRuntime.Event | AsyncRuntime.Event
 Task = BlockingRuntime.Task | AsyncRuntime.Task
 
 
-class Heartbeats:
-    """Repeats a request in the background, during an `async with` block. `beat` gets a function that tells when to give up."""
-
-    def __init__(self, runtime: Runtime, interval: float, beat: Callable[[Callable[[], bool]], Awaitable[object]]) -> None:
-        self._runtime = runtime
-        self._interval = interval
-        self._beat = beat
-        self._ended = runtime.Event()
-
-    async def __aenter__(self) -> None:
-        self._task = self._runtime.Task(self._repeat())
-
-    async def __aexit__(self, *error: object) -> None:
-        self._ended.set()
-        self._task.cancel()
-        # A late heartbeat would join a group again.
-        await self._task.join()
-
-    async def _repeat(self) -> None:
-        while not await self._ended.wait(self._interval):
-            try:
-                await self._beat(self._ended.is_set)
-            except HarkError as error:
-                # If the cause persists, the next poll or answer reports it.
-                log.debug("a heartbeat failed: %s", error)
+async def notify(runtime: Runtime, callback: Callable[..., object] | None, *arguments: object) -> None:
+    """Calls a function of the application whose failure must not disturb the client."""
+    try:
+        if callback:
+            await runtime.call(callback, *arguments)
+    except Exception:
+        log.exception("%r failed", callback)
