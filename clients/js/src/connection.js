@@ -10,6 +10,8 @@ import { TIMER_MAX_MS, onAbort, sleep, unlessAborted } from "./signals.js";
  * @property {number} [retryForMs] The time for which a request is retried. A minute by default.
  * @property {(error: unknown) => void} [onError] Gets the errors that no call can throw: failed jobs, lost leases, gaps
  *   without `onGap`, and outages that a reader waits through. By default they go to `console.warn`.
+ * @property {(error: UnavailableError) => void} [onDisconnect] Called when no node can be reached. By default, `onError` is.
+ * @property {() => void} [onReconnect] Called when a node responds again.
  */
 /**
  * @typedef {object} RequestOptions
@@ -43,6 +45,13 @@ export class Connection {
 	#preferred = 0;
 	#hasResponse = false;
 	#hasReachedHark = false;
+	/**
+	 * The nodes that could not be reached since the last response of any node.
+	 * @type {Set<string>}
+	 */
+	#unreachable = new Set();
+	#onDisconnect;
+	#onReconnect;
 
 	/**
 	 * @param {string | string[]} servers
@@ -60,6 +69,8 @@ export class Connection {
 		}
 
 		this.onError = options.onError ?? ((/** @type {unknown} */ error) => console.warn("hark:", error));
+		this.#onDisconnect = options.onDisconnect ?? this.onError;
+		this.#onReconnect = options.onReconnect;
 		this.#login = new Login(options);
 	}
 
@@ -130,6 +141,7 @@ export class Connection {
 
 				if (!(error instanceof UnavailableError) || until?.aborted) throw error;
 				if (IN_BROWSER && !this.#hasResponse) await this.#checkOrigin(server);
+				if (error.code === "unreachable") this.#noteUnreachable(server, error);
 
 				if (performance.now() >= deadline) {
 					if (!persistent) throw error;
@@ -164,6 +176,7 @@ export class Connection {
 
 		const response = await fetch(server + path, request).catch((cause) => Promise.reject(unreachable(server, cause)));
 		this.#hasResponse = true;
+		if (this.#unreachable.size > 0 && response.status !== 502 && response.status !== 504) this.#noteResponse();
 		this.#hasReachedHark ||= response.headers.get("content-type") === "text/event-stream";
 
 		if (response.ok) return response;
@@ -194,6 +207,26 @@ export class Connection {
 		} catch {
 			return false;
 		}
+	}
+
+	/**
+	 * @param {string} server
+	 * @param {UnavailableError} error
+	 */
+	#noteUnreachable(server, error) {
+		const wasDisconnected = this.#isDisconnected();
+		this.#unreachable.add(server);
+		if (this.#isDisconnected() && !wasDisconnected) this.#onDisconnect(error);
+	}
+
+	#noteResponse() {
+		const wasDisconnected = this.#isDisconnected();
+		this.#unreachable.clear();
+		if (wasDisconnected) this.#onReconnect?.();
+	}
+
+	#isDisconnected() {
+		return this.servers.every((it) => this.#unreachable.has(it));
 	}
 
 	#server() {

@@ -1,5 +1,6 @@
 // A member of a consumer group. Hark commits whole responses, so the member sizes them to about a second of work.
 
+import { fetchEnd, hasFinished, namingTopics, topicsIn } from "./ends.js";
 import { ConflictError, UnavailableError, hasCode } from "./errors.js";
 import { Message, randomId } from "./message.js";
 import { longPoll, reportGap } from "./polling.js";
@@ -8,15 +9,18 @@ import { startText } from "./subscription.js";
 import { inputs } from "./transaction.js";
 
 /** @import { Connection } from "./connection.js" */
+/** @import { TopicEnd } from "./ends.js" */
 /** @import { Gap, WireRecord } from "./message.js" */
 /**
  * @typedef {object} ConsumeOptions
  * @property {string | number | Date} [start] The start in partitions without a commit; `"earliest"` by default.
+ * @property {"end"} [until] Returns once the group has handled the messages that existed at the start.
  * @property {number} [sessionTimeoutMs] The silence after which others take over the partitions; 10 seconds by default.
  * @property {(gap: Gap) => unknown} [onGap] Gets the offsets that were deleted or damaged before they were read.
  * @property {AbortSignal} [signal] Stops after the current message. The call then commits, leaves the group, and returns.
  */
-/** @typedef {{records: WireRecord[], gaps?: Gap[], cursor: string, from?: string}} Page */
+/** @typedef {{records: WireRecord[], gaps?: Gap[], cursor: string, from?: string, generation?: number}} Page */
+/** @typedef {(messages: Message[]) => unknown} Handler */
 
 const BATCH_MS = 1000;
 const BATCH_RECORDS_MAX = 500;
@@ -33,7 +37,8 @@ export class Consumer {
 	#options;
 	#member;
 	#session;
-	#max = 1;
+	#batchSize;
+	#max;
 	/**
 	 * The end of the handled messages, which the next poll commits.
 	 * @type {string | undefined}
@@ -55,8 +60,11 @@ export class Consumer {
 	 * @param {string} topic
 	 * @param {string} group
 	 * @param {ConsumeOptions} options
+	 * @param {number} [batchSize] Passes the handler whole responses of up to this many messages, instead of one message.
 	 */
-	constructor(connection, topic, group, options) {
+	constructor(connection, topic, group, options, batchSize) {
+		this.#batchSize = batchSize;
+		this.#max = batchSize ?? 1;
 		this.#connection = connection;
 		this.#topic = topic;
 		this.#options = options;
@@ -64,17 +72,22 @@ export class Consumer {
 		this.#session = { ...this.#member, topic, session_timeout_ms: options.sessionTimeoutMs ?? 10_000 };
 	}
 
-	/** @param {(message: Message) => unknown} handler */
+	/** @param {Handler} handler */
 	async run(handler) {
-		const { signal, start } = this.#options;
+		const { signal, start, until } = this.#options;
+		const ends = until === "end" ? await this.#fetchEnds() : undefined;
+		if (ends?.size === 0) return;
 		let persistent = false;
 
 		try {
 			while (!signal?.aborted) {
 				try {
 					const body = { ...this.#session, from: startText(start), cursor: this.#cursor, max: this.#max };
-					const page = await longPoll(this.#connection, "/poll", body, { until: signal, persistent });
+					const page = await longPoll(this.#connection, "/poll", body, { until: signal, persistent, isBrief: !!ends });
 					persistent = true;
+
+					// Before its first assignment, a group knows of no lag.
+					if (ends && page?.generation > 0 && (await hasFinished(this.#connection, this.#member.group, ends))) return;
 					if (page) await this.#handlePage(page, handler);
 				} catch (error) {
 					if (!isOutdated(error)) throw error;
@@ -91,9 +104,20 @@ export class Consumer {
 		}
 	}
 
+	async #fetchEnds() {
+		const polled = await this.#connection.request("/poll", { ...namingTopics(this.#topic), max: 1 });
+		/** @type {Map<string, TopicEnd>} */
+		const ends = new Map();
+		for (const topic of topicsIn(this.#topic, polled)) {
+			const end = await fetchEnd(this.#connection, topic);
+			if (end) ends.set(topic, end);
+		}
+		return ends;
+	}
+
 	/**
 	 * @param {Page} page
-	 * @param {(message: Message) => unknown} handler
+	 * @param {Handler} handler
 	 */
 	async #handlePage(page, handler) {
 		const { signal, onGap } = this.#options;
@@ -113,13 +137,18 @@ export class Consumer {
 				await reportGap(this.#connection, { ...gap, topic: gap.topic ?? this.#topic }, onGap);
 			}
 
-			for (const record of page.records) {
+			const messages = page.records.map((it) => new Message(this.#topic, it));
+			const size = this.#batchSize ?? 1;
+			for (let done = 0; done < messages.length; done += size) {
 				if (signal?.aborted || this.#isLost) return;
-				const message = new Message(this.#topic, record);
-				const outcome = await this.#handleMessage(page, message, handler);
+				// The handler has become slower. The next poll fetches the rest again, if this member still has it.
+				if (done > 0 && performance.now() - began > 2 * BATCH_MS) return this.#resize(done, began);
+
+				const part = messages.slice(done, done + size);
+				const outcome = await this.#handleMessages(page, part, handler);
 				if (outcome === "failed") return;
 				isCommitted = outcome === "committed";
-				this.#handled.set(`${message.topic}/${message.partition}`, message);
+				for (const it of part) this.#handled.set(`${it.topic}/${it.partition}`, it);
 			}
 		} finally {
 			await stopHeartbeats();
@@ -127,10 +156,17 @@ export class Consumer {
 
 		this.#handled.clear();
 		if (!isCommitted) this.#cursor = page.cursor;
+		this.#resize(page.records.length, began);
+	}
 
-		// Size the next response to about `BATCH_MS` of work, and let it grow at most fourfold.
-		if (page.records.length === 0 || this.#usesTransactions) return;
-		const fitting = Math.ceil((page.records.length * BATCH_MS) / (performance.now() - began + 1));
+	/**
+	 * Sizes the next response to about `BATCH_MS` of work, and lets it grow at most fourfold.
+	 * @param {number} count
+	 * @param {number} began
+	 */
+	#resize(count, began) {
+		if (count === 0 || this.#usesTransactions || this.#batchSize) return;
+		const fitting = Math.ceil((count * BATCH_MS) / (performance.now() - began + 1));
 		this.#max = Math.min(fitting, 4 * this.#max, BATCH_RECORDS_MAX);
 	}
 
@@ -138,19 +174,21 @@ export class Consumer {
 	 * Returns the outcome of the handler's transaction, if any. After a failed one the message is read again, whether or
 	 * not the handler has caught the error.
 	 * @param {Page} page
-	 * @param {Message} message
-	 * @param {(message: Message) => unknown} handler
+	 * @param {Message[]} messages
+	 * @param {Handler} handler
 	 */
-	async #handleMessage({ records, from, cursor }, message, handler) {
+	async #handleMessages({ records, from, cursor }, messages, handler) {
 		let outcome = /** @type {"committed" | "failed" | undefined} */ (undefined);
 
-		if (from) {
-			inputs.set(message, {
+		const last = messages.at(-1);
+		if (from && last) {
+			inputs.set(last, {
 				prepareCommit: async () => {
 					this.#usesTransactions = true;
-					this.#max = 1;
+					this.#max = this.#batchSize ?? 1;
 					await this.#heartbeat;
-					if (records.length > 1) throw new ConflictError("commit_conflict", "the message is delivered again, alone");
+					if (records.length > messages.length)
+						throw new ConflictError("commit_conflict", "the message is delivered again, alone");
 					return { group: this.#member.group, from, cursor };
 				},
 				onCommitted: () => {
@@ -163,7 +201,7 @@ export class Consumer {
 		}
 
 		try {
-			await handler(message);
+			await handler(messages);
 		} catch (error) {
 			if (outcome !== "failed") throw error;
 			if (!isOutdated(error)) this.#connection.onError(error);

@@ -22,7 +22,7 @@
 
 /**
  * A code of the server, or one of the client itself.
- * @typedef {ServerCode | "unreachable" | "invalid_response" | "untrusted_certificate" | "token_unavailable" | "timeout" | "rejected" | "gap" | "outdated"} ErrorCode
+ * @typedef {ServerCode | "unreachable" | "invalid_response" | "untrusted_certificate" | "token_unavailable" | "timeout" | "rejected" | "responder_failed" | "client_closed" | "producer_closed" | "gap" | "outdated"} ErrorCode
  */
 
 /** A failure of Hark, or of the connection to it. Compare `code`; the message is for people. */
@@ -127,3 +127,5 @@ function classOf(status) {
  * @param {ErrorCode[]} codes
  */
 export const hasCode = (error, ...codes) => error instanceof HarkError && codes.includes(error.code);
+
+export const clientClosed = () => new InvalidError("client_closed", "the client is closed; create another");

@@ -2,15 +2,17 @@
 
 import { Connection } from "./connection.js";
 import { Consumer } from "./consumer.js";
-import { HarkError, InvalidError, TimeoutError } from "./errors.js";
+import { checkUntil } from "./ends.js";
 import { last, publishIf } from "./keys.js";
+import { Lifecycle } from "./lifecycle.js";
 import { Message, checkOptions, randomId, toWire } from "./message.js";
 import { Producer } from "./producer.js";
-import { TIMER_MAX_MS, childOf } from "./signals.js";
+import { RETRY_DELAY_MS, replying, request } from "./replies.js";
 import { Subscription } from "./subscription.js";
+import { createTopic } from "./topics.js";
+import { traced } from "./tracing.js";
 import { Transaction } from "./transaction.js";
 import { Reject, work } from "./worker.js";
-import { Writer } from "./writer.js";
 
 export {
 	AuthError,
@@ -33,6 +35,7 @@ export { Message, Producer, Reject, Subscription, Transaction };
 /** @typedef {import("./message.js").MessageOptions} MessageOptions */
 /** @typedef {import("./subscription.js").SubscribeOptions} SubscribeOptions */
 /** @typedef {import("./subscription.js").SubscriptionMessage} SubscriptionMessage */
+/** @typedef {import("./topics.js").TopicOptions} TopicOptions */
 /** @typedef {import("./worker.js").Job} Job */
 /** @typedef {import("./worker.js").WorkOptions} WorkOptions */
 /** @typedef {MessageOptions & {id?: string, delayMs?: number, signal?: AbortSignal}} PublishOptions */
@@ -53,6 +56,7 @@ export { Message, Producer, Reject, Subscription, Transaction };
 /** A client of one cluster. It connects on demand, and needs no closing. */
 export class Hark {
 	#connection;
+	#lifecycle = new Lifecycle();
 
 	/**
 	 * @param {string | string[]} [servers] Addresses or URLs, separated by commas. By default `HARK_SERVER`, or `localhost:7070`.
@@ -65,7 +69,7 @@ export class Hark {
 				"the servers come first, as a string or a list: new Hark(undefined, options) keeps the default",
 			);
 		}
-		checkOptions(options, "token user password timeoutMs retryForMs onError");
+		checkOptions(options, "token user password timeoutMs retryForMs onError onDisconnect onReconnect");
 
 		const environment = Reflect.get(globalThis, "process")?.env ?? {};
 		const hasLogin = options.token !== undefined || options.user !== undefined;
@@ -88,8 +92,8 @@ export class Hark {
 	async publish(topic, value, options = {}) {
 		checkOptions(options, "key headers id delayMs signal");
 		const { id, delayMs, signal } = options;
-		const body = { ...toWire(topic, value, options), id: id ?? randomId(), delay_ms: delayMs };
-		return this.#connection.request("/publish", body, { signal });
+		const body = { ...toWire(topic, value, options), id: id ?? randomId(), delay_ms: delayMs && Math.ceil(delayMs) };
+		return this.#open().request("/publish", body, { signal });
 	}
 
 	/**
@@ -100,7 +104,7 @@ export class Hark {
 	 * @returns {Promise<ConditionalReceipt>}
 	 */
 	async publishIf(topic, values, options) {
-		return publishIf(this.#connection, topic, values, options);
+		return publishIf(this.#open(), topic, values, options);
 	}
 
 	/**
@@ -109,7 +113,17 @@ export class Hark {
 	 * @param {{signal?: AbortSignal}} [options]
 	 */
 	producer(topic, { signal } = {}) {
-		return new Producer(new Writer(this.#connection, topic), signal);
+		return new Producer(this.#open(), this.#lifecycle, topic, signal);
+	}
+
+	/**
+	 * Creates a topic, and returns `true`. If it exists, returns `false` and leaves it as it is.
+	 * @param {string} name
+	 * @param {TopicOptions} [options]
+	 * @returns {Promise<boolean>}
+	 */
+	async createTopic(name, options = {}) {
+		return createTopic(this.#open(), name, options);
 	}
 
 	/**
@@ -119,8 +133,9 @@ export class Hark {
 	 * @returns {Promise<Subscription>}
 	 */
 	async subscribe(topics, options = {}) {
-		checkOptions(options, "start cursor key keyPrefix timeoutMs onGap signal");
-		return Subscription.open(this.#connection, [topics].flat().join(), options);
+		checkOptions(options, "start until cursor key keyPrefix timeoutMs onGap signal");
+		checkUntil(options.until);
+		return Subscription.open(this.#open(), [topics].flat().join(), options, this.#lifecycle.closed);
 	}
 
 	/**
@@ -133,8 +148,21 @@ export class Hark {
 	 */
 	async consume(topics, group, handler, options = {}) {
 		checkHandler(handler);
-		checkOptions(options, "start sessionTimeoutMs onGap signal");
-		await new Consumer(this.#connection, [topics].flat().join(), group, options).run(handler);
+		const handle = traced(group, handler);
+		await this.#consume(topics, group, ([message]) => message && handle(message), options);
+	}
+
+	/**
+	 * Like `consume`, but passes the handler up to `maxSize` (500) messages at once, and commits all of them or none.
+	 * @param {string | string[]} topics
+	 * @param {string} group
+	 * @param {(messages: Message[]) => unknown} handler
+	 * @param {ConsumeOptions & {maxSize?: number}} [options]
+	 */
+	async consumeBatches(topics, group, handler, { maxSize = 500, ...options } = {}) {
+		checkHandler(handler);
+		if (!Number.isInteger(maxSize) || maxSize < 1) throw new TypeError("maxSize must be a positive integer");
+		await this.#consume(topics, group, traced(group, handler), options, maxSize);
 	}
 
 	/**
@@ -146,8 +174,7 @@ export class Hark {
 	 */
 	async work(topic, queue, handler, options = {}) {
 		checkHandler(handler);
-		checkOptions(options, "concurrency leaseMs onGap signal");
-		await work(this.#connection, topic, queue, handler, options);
+		await this.#work(topic, queue, handler, options);
 	}
 
 	/**
@@ -158,63 +185,25 @@ export class Hark {
 	 * @returns {Promise<Message>}
 	 */
 	async request(topic, value, options = {}) {
-		checkOptions(options, "headers timeoutMs signal");
-		const { headers, timeoutMs = 30_000, signal } = options;
-
-		const ended = childOf(signal);
-		const expire = () => ended.abort(new TimeoutError("timeout", `no reply arrived within ${timeoutMs} ms`));
-		const timer = setTimeout(expire, Math.min(timeoutMs, TIMER_MAX_MS));
-
-		try {
-			// Subscribe before publishing, so that a fast reply is not missed.
-			const inbox = { key: randomId(), signal: ended.signal };
-			const replies = await this.subscribe(`${topic}.replies`, inbox);
-			await this.publish(topic, value, { ...inbox, headers });
-
-			const reply = /** @type {Message} */ ((await replies.next()).value);
-			if (reply.headers.rejected) throw new InvalidError("rejected", reply.text);
-			return reply;
-		} finally {
-			clearTimeout(timer);
-			ended.abort();
-		}
+		return request(this, this.#open(), topic, value, options);
 	}
 
 	/**
-	 * Works on the topic's requests, and replies with the handler's result. The message of a `Reject` reaches the caller.
-	 * So does the error of a result that cannot be published.
+	 * Works on the topic's requests, and replies with the handler's result. The caller gets the error instead if the handler
+	 * throws `Reject`, fails three times, or its result cannot be published.
 	 * @param {string} topic
 	 * @param {(job: Job) => unknown} handler
 	 * @param {WorkOptions} [options]
 	 */
 	async respond(topic, handler, options = {}) {
 		checkHandler(handler);
-
-		const reply = async (/** @type {Job} */ job) => {
-			const rejected = { rejected: "true" };
-			let value;
-			let headers;
-			try {
-				value = (await handler(job)) ?? null;
-			} catch (error) {
-				if (!(error instanceof Reject)) throw error;
-				value = error.message;
-				headers = rejected;
-			}
-
-			try {
-				await this.publish(`${topic}.replies`, value, { key: job.key, headers });
-			} catch (error) {
-				if (error instanceof HarkError && !(error instanceof InvalidError)) throw error;
-
-				// Another attempt would repeat the handler's effects, and fail in the same way.
-				this.#connection.onError(error);
-				const reason = `the reply cannot be published: ${error}`;
-				await this.publish(`${topic}.replies`, reason, { key: job.key, headers: rejected });
-			}
-		};
-
-		await this.work(topic, `${topic}.responders`, reply, options);
+		await this.#work(
+			topic,
+			`${topic}.responders`,
+			replying(this, this.#connection, topic, handler),
+			options,
+			RETRY_DELAY_MS,
+		);
 	}
 
 	/**
@@ -224,7 +213,7 @@ export class Hark {
 	 * @returns {Promise<Message | null>}
 	 */
 	async last(topic, options = {}) {
-		return last(this.#connection, topic, options);
+		return last(this.#open(), topic, options);
 	}
 
 	/**
@@ -234,7 +223,52 @@ export class Hark {
 	 * @returns {Promise<Receipt[]>}
 	 */
 	async transaction(body, options = {}) {
-		return Transaction.run(this.#connection, body, options);
+		return Transaction.run(this.#open(), body, options);
+	}
+
+	/** Stops the readers, and flushes the producers. Running handlers can still use the client, but later calls throw. */
+	async close() {
+		this.#lifecycle.close();
+		await Producer.flushAll(this.#connection);
+	}
+
+	#open() {
+		this.#lifecycle.checkOpen();
+		return this.#connection;
+	}
+
+	/**
+	 * @param {string | string[]} topics
+	 * @param {string} group
+	 * @param {(messages: Message[]) => unknown} handler
+	 * @param {ConsumeOptions} options
+	 * @param {number} [batchSize]
+	 */
+	async #consume(topics, group, handler, options, batchSize) {
+		checkOptions(options, "start until sessionTimeoutMs onGap signal");
+		checkUntil(options.until);
+
+		await this.#lifecycle.intake(options.signal, (signal) => {
+			const consumer = new Consumer(this.#connection, [topics].flat().join(), group, { ...options, signal }, batchSize);
+			return consumer.run(this.#lifecycle.counted(handler));
+		});
+	}
+
+	/**
+	 * @param {string} topic
+	 * @param {string} queue
+	 * @param {(job: Job) => unknown} handler
+	 * @param {WorkOptions} options
+	 * @param {number} [retryDelayMs]
+	 */
+	async #work(topic, queue, handler, options, retryDelayMs) {
+		checkOptions(options, "concurrency leaseMs until onGap signal");
+		checkUntil(options.until);
+
+		const handle = this.#lifecycle.counted(traced(queue, handler));
+		await this.#lifecycle.intake(options.signal, (signal) =>
+			work(this.#connection, topic, queue, handle, { ...options, retryDelayMs, signal }),
+		);
 	}
 }
 

@@ -12,7 +12,7 @@ import { openSocket, readEvents } from "./streams.js";
  * @typedef {object} LinkRequest
  * @property {string} topic
  * @property {{cursor: string} | {from: string | undefined}} position
- * @property {{key?: string, key_prefix?: string}} filter
+ * @property {Record<string, unknown>} filter
  * @property {AbortSignal} signal Ends the link.
  */
 /**

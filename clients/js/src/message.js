@@ -1,7 +1,10 @@
 // Messages, and their JSON form in the HTTP API.
 
-/** @typedef {string | Uint8Array} Key */
-/** @typedef {{key?: Key | null, headers?: Record<string, string | Uint8Array>}} MessageOptions */
+import { withTraceContext } from "./tracing.js";
+
+/** @typedef {string | number | Uint8Array} Key */
+/** @typedef {Record<string, string | Uint8Array> | Iterable<[string, string | Uint8Array]>} MessageHeaders */
+/** @typedef {{key?: Key | null, headers?: MessageHeaders}} MessageOptions */
 /** @typedef {string | null | {base64: string}} WireHeader */
 /**
  * A record as the HTTP API returns it.
@@ -70,10 +73,11 @@ export class Message {
 
 	/**
 	 * Parses the text. A deletion is `null`.
-	 * @returns {any}
+	 * @template [T=any]
+	 * @returns {T}
 	 */
 	json() {
-		return this.isTombstone ? null : JSON.parse(this.text.replace(/^\uFEFF/, ""));
+		return JSON.parse(this.isTombstone ? "null" : this.text.replace(/^\uFEFF/, ""));
 	}
 }
 
@@ -141,7 +145,7 @@ const wireField = (name, value) =>
  * @param {MessageOptions} options
  */
 export const headersOf = ({ headers = {} }) =>
-	Object.entries(headers)
+	withTraceContext(Symbol.iterator in headers ? [...headers] : Object.entries(headers))
 		.filter(([name, value]) => name !== ID_HEADER && value != null)
 		.map(([name, value]) => /** @type {const} */ ([name, serialize(value) ?? ""]));
 
@@ -160,9 +164,20 @@ export function serialize(value) {
 	if (value instanceof Blob) throw new TypeError("a Blob cannot be published: pass `await blob.arrayBuffer()`");
 	if (value instanceof Promise) throw new TypeError("a Promise cannot be published: await it first");
 
-	const text = JSON.stringify(value, (_, it) => (typeof it === "bigint" ? `${BIGINT_MARKER}${it}` : it));
+	const text = JSON.stringify(value, (_, it) => plain(it));
 	if (text === undefined) throw new TypeError(`a value of type ${typeof value} cannot be published`);
 	return text.replace(MARKED_BIGINT, "$1");
+}
+
+/**
+ * Converts a value that JSON would refuse, or turn into `{}`.
+ * @param {unknown} value
+ */
+function plain(value) {
+	if (typeof value === "bigint") return `${BIGINT_MARKER}${value}`;
+	if (value instanceof Map) return Object.fromEntries(value);
+	if (value instanceof Set) return [...value];
+	return value instanceof Error ? { ...value, name: value.name, message: value.message } : value;
 }
 
 /** Returns 128 random bits. Pages on plain HTTP have no `crypto.randomUUID`. */
@@ -189,7 +204,7 @@ export function toBase64(bytes) {
 }
 
 /** @param {string} text */
-function fromBase64(text) {
+export function fromBase64(text) {
 	const binary = atob(text);
 	const bytes = new Uint8Array(binary.length);
 	for (let at = 0; at < bytes.length; at++) {

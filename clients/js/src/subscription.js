@@ -1,10 +1,11 @@
 // Follows topics from a cursor, and reconnects at that cursor after any failure.
 
-import { TimeoutError, UnavailableError } from "./errors.js";
+import { ReadGoal, namingTopics, topicsIn } from "./ends.js";
+import { TimeoutError, UnavailableError, clientClosed } from "./errors.js";
 import { openLink, watchLink } from "./link.js";
-import { Message } from "./message.js";
+import { Message, keyFields } from "./message.js";
 import { PAUSE_MS, reportGap } from "./polling.js";
-import { TIMER_MAX_MS, childOf, sleep } from "./signals.js";
+import { TIMER_MAX_MS, childOf, onAbort, sleep } from "./signals.js";
 
 /** @import { Connection } from "./connection.js" */
 /** @import { Link } from "./link.js" */
@@ -15,7 +16,8 @@ import { TIMER_MAX_MS, childOf, sleep } from "./signals.js";
  * @property {string | number | Date} [start] `"latest"` (the default), `"earliest"`, `"last:50"`,
  *   `"last-per-key"`, an offset, an age such as `"1h"`, or a time.
  * @property {string | null} [cursor] The cursor of a message, to continue after it. It overrides `start`.
- * @property {string} [key] Reads only the messages with this key.
+ * @property {"end"} [until] Ends at the present, instead of waiting for more.
+ * @property {import("./message.js").Key} [key] Reads only the messages with this key.
  * @property {string} [keyPrefix] Reads only the messages whose key begins with this text.
  * @property {number} [timeoutMs] Throws a `TimeoutError` after waiting this long for a message.
  * @property {(gap: Gap) => unknown} [onGap] Gets the offsets that were deleted or damaged before they were read.
@@ -25,7 +27,7 @@ import { TIMER_MAX_MS, childOf, sleep } from "./signals.js";
 
 /** The shortest time between two connections, unless the first one delivered something. */
 const RECONNECT_PAUSE_MS = 500;
-const SNAPSHOT_RECORDS = 1000;
+const CATCH_UP_RECORDS = 1000;
 
 /** An async iterator of messages. Leaving a `for await` loop closes it. */
 export class Subscription {
@@ -58,13 +60,18 @@ export class Subscription {
 	 * @param {Connection} connection
 	 * @param {string} topic
 	 * @param {SubscribeOptions} options
+	 * @param {AbortSignal} [closed] Closes the subscription.
 	 */
-	static async open(connection, topic, options) {
+	static async open(connection, topic, options, closed) {
 		const subscription = new Subscription(connection, topic, options);
+		// Ending quietly before the end would pass for having read everything.
+		const close = () => (options.until ? subscription.#ended.abort(clientClosed()) : subscription.close());
+		onAbort(subscription.#ended.signal, onAbort(closed, close));
+
 		try {
 			if (!options.cursor && (options.start ?? "latest") === "latest") await subscription.#findEnd();
 			const link = await subscription.#connect(false);
-			if (link.isBrief) link.controller.abort();
+			if (link.isBrief || options.until) link.controller.abort();
 			return subscription;
 		} catch (error) {
 			subscription.close();
@@ -78,30 +85,24 @@ export class Subscription {
 	}
 
 	/**
-	 * Returns the messages that complete the state of the start `"last-per-key"`. Iterating continues after them.
+	 * Returns all messages up to the present. With `"last-per-key"`, they are the state. Iterating continues after them.
 	 * @returns {Promise<Message[]>}
 	 */
 	async snapshot() {
-		const { signal } = this.#ended;
-		// Only a poll reports the end of a snapshot. The next iteration opens a new stream.
+		// Only a poll reports how far it has read. The next iteration opens a new stream.
 		this.#link?.controller.abort();
 		this.#link = undefined;
 		this.#messages = this.#read();
 
+		// The position moves only at the end, so that a failed call loses nothing.
 		const messages = [];
-		const body = { ...this.#parameters(), topic: this.#topic, timeout_ms: 0, max: SNAPSHOT_RECORDS };
 		let cursor = this.#cursor;
-		for (;;) {
-			const page = await this.#connection.request("/poll", { ...body, cursor }, { signal });
-			for (const gap of page.gaps ?? []) await this.#reportGap(gap);
+		for await (const page of this.#pagesUpToEnd()) {
 			for (const record of page.records) messages.push(new Message(this.#topic, record));
-			if (!page.snapshot) {
-				this.#cursor = page.cursor;
-				return messages;
-			}
-			if (page.cursor === cursor) await sleep(PAUSE_MS, signal);
 			cursor = page.cursor;
 		}
+		this.#cursor = cursor;
+		return messages;
 	}
 
 	/** Disconnects. A loop that waits for a message ends without an error. */
@@ -116,7 +117,9 @@ export class Subscription {
 		const expire = () => this.#ended.abort(new TimeoutError("timeout", `no message arrived within ${timeoutMs} ms`));
 		const timer = timeoutMs > TIMER_MAX_MS ? undefined : setTimeout(expire, timeoutMs);
 		try {
-			return await this.#messages.next();
+			const next = await this.#messages.next();
+			if (next.done) this.close();
+			return next;
 		} catch (error) {
 			if (this.#isClosed) return { done: true, value: undefined };
 			this.close();
@@ -138,6 +141,43 @@ export class Subscription {
 
 	/** @returns {AsyncGenerator<SubscriptionMessage, void>} */
 	async *#read() {
+		yield* this.#options.until ? this.#readUpToEnd() : this.#follow();
+	}
+
+	/** @returns {AsyncGenerator<SubscriptionMessage, void>} */
+	async *#readUpToEnd() {
+		for await (const { records, cursor } of this.#pagesUpToEnd()) {
+			for (const [index, record] of records.entries()) {
+				this.#ended.signal.throwIfAborted();
+				// A poll has one cursor, which lies after all its records.
+				if (index === records.length - 1) this.#cursor = cursor;
+				yield Object.assign(new Message(this.#topic, record), { cursor: this.#cursor });
+			}
+			this.#cursor = cursor;
+		}
+	}
+
+	/** @returns {AsyncGenerator<{records: import("./message.js").WireRecord[], cursor: string}, void>} */
+	async *#pagesUpToEnd() {
+		const { signal } = this.#ended;
+		const body = { ...this.#filter(), ...namingTopics(this.#topic), cursor: this.#cursor, max: CATCH_UP_RECORDS };
+		/** @type {ReadGoal | undefined} */
+		let goal;
+
+		for (;;) {
+			const page = await this.#connection.request("/poll", body, { signal });
+			for (const gap of page.gaps ?? []) await this.#reportGap(gap);
+			goal ??= new ReadGoal(this.#connection, topicsIn(this.#topic, page), signal);
+			const isLast = await goal.isReached(page);
+
+			yield page;
+			if (isLast) return;
+			body.cursor = page.cursor;
+		}
+	}
+
+	/** @returns {AsyncGenerator<SubscriptionMessage, void>} */
+	async *#follow() {
 		const { signal } = this.#ended;
 		for (;;) {
 			const link = this.#link ?? (await this.#connect(true));
@@ -209,7 +249,7 @@ export class Subscription {
 	}
 
 	#filter() {
-		return { key: this.#options.key, key_prefix: this.#options.keyPrefix };
+		return { ...keyFields(this.#options.key), key_prefix: this.#options.keyPrefix };
 	}
 }
 

@@ -87,7 +87,8 @@ export class Transaction {
 	 */
 	commit(message) {
 		const input = inputs.get(message);
-		if (!input?.prepareCommit) throw new TypeError("commit() takes a message of consume() on a single topic");
+		if (!input?.prepareCommit)
+			throw new TypeError("commit() takes a message of consume(), or the last of a batch, on a single topic");
 		this.#add(input);
 	}
 

@@ -1,5 +1,6 @@
 // Runs a handler on the jobs of a queue, and renews their leases meanwhile.
 
+import { hasFinished } from "./ends.js";
 import { HarkError, NotFoundError, hasCode } from "./errors.js";
 import { Message, randomId } from "./message.js";
 import { longPoll, reportGap } from "./polling.js";
@@ -13,6 +14,7 @@ import { inputs } from "./transaction.js";
  * @property {number} [concurrency] The number of jobs that run at once; 1 by default.
  * @property {number} [leaseMs] The time after which the job of a dead worker is redelivered; the queue's by default.
  * @property {(gap: Gap) => unknown} [onGap] Gets the offsets that were deleted before the queue finished them.
+ * @property {"end"} [until] Returns once the queue is empty.
  * @property {AbortSignal} [signal] Stops taking jobs. The call returns once the running ones are answered.
  */
 /**
@@ -35,14 +37,20 @@ export class Reject extends Error {
  * @param {string} topic
  * @param {string} group
  * @param {(job: Job) => unknown} handler
- * @param {WorkOptions} options
+ * @param {WorkOptions & {retryDelayMs?: number}} options `retryDelayMs` replaces the queue's backoff.
  */
-export async function work(connection, topic, group, handler, { concurrency = 1, leaseMs, onGap, signal }) {
+export async function work(connection, topic, group, handler, options) {
+	const { concurrency = 1, leaseMs, until, retryDelayMs, onGap, signal } = options;
 	if (!Number.isInteger(concurrency) || concurrency < 1) throw new TypeError("concurrency must be a positive integer");
 
 	const take = { topic, group, consumer: `js-${randomId().slice(0, 16)}`, lease_ms: leaseMs };
+	// A worker that is stopping releases its new jobs without using up an attempt.
+	const giveBack = async (/** @type {{records: LeasedRecord[]}} */ { records }) => {
+		const leases = records.splice(0).map((it) => it.lease);
+		if (leases.length > 0) await connection.request("/nack", { group, leases, count: false }).catch(connection.onError);
+	};
 	// The first take gives up if no node responds.
-	const polling = { until: signal, persistent: false };
+	const polling = { until: signal, persistent: false, isBrief: until === "end", onLate: giveBack };
 	/** @type {Set<Promise<unknown>>} */
 	const running = new Set();
 	let wake = () => {};
@@ -59,14 +67,10 @@ export async function work(connection, topic, group, handler, { concurrency = 1,
 			polling.persistent = true;
 
 			const records = page?.records ?? [];
-			// The worker is stopping, so it releases the jobs without using up an attempt.
-			if (signal?.aborted && records.length > 0) {
-				const leases = records.splice(0).map((it) => it.lease);
-				await connection.request("/nack", { group, leases, count: false }).catch(connection.onError);
-			}
+			if (signal?.aborted) await giveBack({ records });
 
 			for (const record of records) {
-				const job = runJob(connection, topic, group, record, handler).catch(connection.onError);
+				const job = runJob(connection, { topic, group, retryDelayMs }, record, handler).catch(connection.onError);
 				running.add(job);
 				void job.finally(() => {
 					if (running.delete(job)) wake();
@@ -76,6 +80,9 @@ export async function work(connection, topic, group, handler, { concurrency = 1,
 			for (const gap of page?.gaps ?? []) {
 				await reportGap(connection, { ...gap, topic }, onGap);
 			}
+
+			const mayBeEmpty = until === "end" && page?.records.length === 0 && !signal?.aborted;
+			if (mayBeEmpty && (page.awaits_topic || (await hasFinished(connection, group, new Map())))) return;
 
 			if (running.size >= concurrency) {
 				await new Promise((resolve) => {
@@ -90,12 +97,11 @@ export async function work(connection, topic, group, handler, { concurrency = 1,
 
 /**
  * @param {Connection} connection
- * @param {string} topic
- * @param {string} group
+ * @param {{topic: string, group: string, retryDelayMs?: number}} queue
  * @param {LeasedRecord} record
  * @param {(job: Job) => unknown} handler
  */
-async function runJob(connection, topic, group, record, handler) {
+async function runJob(connection, { topic, group, retryDelayMs }, record, handler) {
 	const lost = new AbortController();
 	const job = Object.assign(new Message(topic, record), { attempt: record.attempt, signal: lost.signal });
 	const answer = { group, leases: [record.lease] };
@@ -129,7 +135,8 @@ async function runJob(connection, topic, group, record, handler) {
 		}
 
 		isAnswering = true;
-		if (!isAcknowledged) await connection.request(path, { ...answer, reason }, { timeoutMs });
+		const delay_ms = path === "/nack" ? retryDelayMs : undefined;
+		if (!isAcknowledged) await connection.request(path, { ...answer, reason, delay_ms }, { timeoutMs });
 	} finally {
 		await stopRenewing();
 	}

@@ -2,7 +2,7 @@
 
 import { BATCH_HEADER_BYTES, RECORD_OVERHEAD_BYTES, encodeBatch, partitionOf } from "./batch.js";
 import { topicPath } from "./connection.js";
-import { hasCode } from "./errors.js";
+import { ConflictError, hasCode } from "./errors.js";
 import { sleep } from "./signals.js";
 
 /** @import { EncodedMessage } from "./batch.js" */
@@ -22,18 +22,26 @@ const RESTART_PAUSE_MS = 100;
 const isOutdated = (error) =>
 	hasCode(error, "topic_changed", "topic_replaced", "out_of_order_sequence", "producer_fenced");
 
+/**
+ * Returns whether an error may be the fault of a single message.
+ * @param {unknown} error
+ */
+const isRefusal = (error) => hasCode(error, "message_too_large", "body_too_large", "invalid_batch", "invalid_request");
+
 export class Writer {
 	#connection;
 	#topic;
 	/** @type {Session | undefined} */
 	#session;
-	#messagesMax = Infinity;
+	#onRefusal;
 
 	/**
 	 * @param {Connection} connection
 	 * @param {string} topic
+	 * @param {(error: unknown) => void} onRefusal Gets the error of each message that the topic refuses.
 	 */
-	constructor(connection, topic) {
+	constructor(connection, topic, onRefusal) {
+		this.#onRefusal = onRefusal;
 		this.#connection = connection;
 		this.#topic = topic;
 	}
@@ -65,12 +73,11 @@ export class Writer {
 			return room < 0;
 		});
 
-		const count = end < 0 ? Infinity : Math.max(end, 1);
-		return messages.slice(0, Math.min(this.#messagesMax, count));
+		return messages.slice(0, end < 0 ? Infinity : Math.max(end, 1));
 	}
 
 	/**
-	 * Stores the messages, and returns the last receipt. Calls must not overlap.
+	 * Stores the messages. Calls must not overlap.
 	 * @param {EncodedMessage[]} messages
 	 * @param {AbortSignal} [signal]
 	 */
@@ -79,20 +86,15 @@ export class Writer {
 		let unsent = messages;
 		for (;;) {
 			const round = await this.fitting(unsent, signal);
-			const { receipt, refused, errors } = await this.#sendRound(round, signal);
+			const { refused, errors } = await this.#sendRound(round, signal);
 			unsent = [...refused, ...unsent.slice(round.length)];
-			if (unsent.length === 0) return receipt;
+			if (unsent.length === 0) return;
 			if (errors.length === 0) continue;
 
 			// The next sequence numbers are unknown, so the next round registers a new producer id.
 			this.#session = undefined;
 			for (const error of errors) {
-				if (hasCode(error, "message_too_large") && round.length > 1) {
-					// The topic's limit was lowered, or the node adds a header to each record.
-					this.#messagesMax = Math.floor(round.length / 2);
-				} else if (!isOutdated(error) || performance.now() > deadline) {
-					throw error;
-				}
+				if (!isOutdated(error) || performance.now() > deadline) throw error;
 			}
 
 			await sleep(RESTART_PAUSE_MS, signal);
@@ -110,20 +112,42 @@ export class Writer {
 		const remaining = batches.entries();
 		/** @type {unknown[]} */
 		const errors = [];
-		/** @type {any} */
-		let receipt;
 
 		// The concurrent senders share one iterator, so each batch is sent by one of them.
 		const sendRemaining = async () => {
 			for (const [partition, batch] of remaining) {
 				if (errors.length > 0) return;
-				receipt = await this.#send(session, partition, batch, signal);
-				batches.delete(partition);
+				await this.#sendInParts(session, partition, batch, signal);
 			}
 		};
 
 		await Promise.all(Array.from({ length: REQUESTS_MAX }, () => sendRemaining().catch((it) => errors.push(it))));
-		return { receipt, refused: [...batches.values()].flat(), errors };
+		return { refused: [...batches.values()].flat(), errors };
+	}
+
+	/**
+	 * Removes messages from `unsent` as they are stored. Halves a refused batch, so that only the offending messages fail.
+	 * @param {Session} session
+	 * @param {number} partition
+	 * @param {EncodedMessage[]} unsent
+	 * @param {AbortSignal} [signal]
+	 */
+	async #sendInParts(session, partition, unsent, signal) {
+		let size = unsent.length;
+		while (unsent.length > 0) {
+			const part = unsent.slice(0, size);
+			try {
+				await this.#send(session, partition, part, signal);
+			} catch (error) {
+				if (!isRefusal(error)) throw error;
+				size = Math.ceil(part.length / 2);
+				if (part.length > 1) continue;
+				this.#onRefusal(error);
+			}
+
+			unsent.splice(0, part.length);
+			size *= 2;
+		}
 	}
 
 	/**
@@ -146,6 +170,9 @@ export class Writer {
 		const receipt = await this.#connection
 			.request(path, batch, { ...options, headers: { "hark-no-redirect": "true" } })
 			.catch((error) => {
+				// An earlier attempt may have used the sequence number, and the next batch would pass for its repeat.
+				if (isRetry && isRefusal(error)) throw new ConflictError("out_of_order_sequence", error.message);
+
 				const mayBeStored = hasCode(error, "topic_changed") && isRetry && topic.mode === "gossip";
 				if (!mayBeStored) throw error;
 
@@ -155,7 +182,6 @@ export class Writer {
 
 		sequences[partition] = (sequence + messages.length) % 2 ** 31;
 		topic.partitions = Math.max(topic.partitions, receipt.partition_count ?? 0);
-		return receipt;
 	}
 }
 

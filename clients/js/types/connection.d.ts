@@ -17,6 +17,8 @@ export function topicPath(topic: string, route: string, query?: Record<string, u
  * @property {number} [retryForMs] The time for which a request is retried. A minute by default.
  * @property {(error: unknown) => void} [onError] Gets the errors that no call can throw: failed jobs, lost leases, gaps
  *   without `onGap`, and outages that a reader waits through. By default they go to `console.warn`.
+ * @property {(error: UnavailableError) => void} [onDisconnect] Called when no node can be reached. By default, `onError` is.
+ * @property {() => void} [onReconnect] Called when a node responds again.
  */
 /**
  * @typedef {object} RequestOptions
@@ -95,6 +97,14 @@ export type ConnectionOptions = {
      * without `onGap`, and outages that a reader waits through. By default they go to `console.warn`.
      */
     onError?: ((error: unknown) => void) | undefined;
+    /**
+     * Called when no node can be reached. By default, `onError` is.
+     */
+    onDisconnect?: ((error: UnavailableError) => void) | undefined;
+    /**
+     * Called when a node responds again.
+     */
+    onReconnect?: (() => void) | undefined;
 };
 export type RequestOptions = {
     /**

@@ -4,10 +4,11 @@ export class Consumer {
      * @param {string} topic
      * @param {string} group
      * @param {ConsumeOptions} options
+     * @param {number} [batchSize] Passes the handler whole responses of up to this many messages, instead of one message.
      */
-    constructor(connection: Connection, topic: string, group: string, options: ConsumeOptions);
-    /** @param {(message: Message) => unknown} handler */
-    run(handler: (message: Message) => unknown): Promise<void>;
+    constructor(connection: Connection, topic: string, group: string, options: ConsumeOptions, batchSize?: number);
+    /** @param {Handler} handler */
+    run(handler: Handler): Promise<void>;
     #private;
 }
 export type ConsumeOptions = {
@@ -15,6 +16,10 @@ export type ConsumeOptions = {
      * The start in partitions without a commit; `"earliest"` by default.
      */
     start?: string | number | Date | undefined;
+    /**
+     * Returns once the group has handled the messages that existed at the start.
+     */
+    until?: "end" | undefined;
     /**
      * The silence after which others take over the partitions; 10 seconds by default.
      */
@@ -33,8 +38,10 @@ export type Page = {
     gaps?: Gap[];
     cursor: string;
     from?: string;
+    generation?: number;
 };
-import { Message } from "./message.js";
+export type Handler = (messages: Message[]) => unknown;
 import type { Connection } from "./connection.js";
 import type { Gap } from "./message.js";
 import type { WireRecord } from "./message.js";
+import { Message } from "./message.js";

@@ -32,7 +32,7 @@ export function parseJson(text: string): any;
  */
 /**
  * A code of the server, or one of the client itself.
- * @typedef {ServerCode | "unreachable" | "invalid_response" | "untrusted_certificate" | "token_unavailable" | "timeout" | "rejected" | "gap" | "outdated"} ErrorCode
+ * @typedef {ServerCode | "unreachable" | "invalid_response" | "untrusted_certificate" | "token_unavailable" | "timeout" | "rejected" | "responder_failed" | "client_closed" | "producer_closed" | "gap" | "outdated"} ErrorCode
  */
 /** A failure of Hark, or of the connection to it. Compare `code`; the message is for people. */
 export class HarkError extends Error {
@@ -72,6 +72,7 @@ export class UnavailableError extends HarkError {
 export class TimeoutError extends HarkError {
 }
 export function hasCode(error: unknown, ...codes: ErrorCode[]): boolean;
+export function clientClosed(): InvalidError;
 /**
  * A code of the server. Each has a page in docs/errors, and later releases may add others.
  */
@@ -79,4 +80,4 @@ export type ServerCode = ("body_incomplete" | "body_timeout" | "body_too_large" 
 /**
  * A code of the server, or one of the client itself.
  */
-export type ErrorCode = ServerCode | "unreachable" | "invalid_response" | "untrusted_certificate" | "token_unavailable" | "timeout" | "rejected" | "gap" | "outdated";
+export type ErrorCode = ServerCode | "unreachable" | "invalid_response" | "untrusted_certificate" | "token_unavailable" | "timeout" | "rejected" | "responder_failed" | "client_closed" | "producer_closed" | "gap" | "outdated";

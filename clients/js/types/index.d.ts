@@ -8,6 +8,7 @@
 /** @typedef {import("./message.js").MessageOptions} MessageOptions */
 /** @typedef {import("./subscription.js").SubscribeOptions} SubscribeOptions */
 /** @typedef {import("./subscription.js").SubscriptionMessage} SubscriptionMessage */
+/** @typedef {import("./topics.js").TopicOptions} TopicOptions */
 /** @typedef {import("./worker.js").Job} Job */
 /** @typedef {import("./worker.js").WorkOptions} WorkOptions */
 /** @typedef {MessageOptions & {id?: string, delayMs?: number, signal?: AbortSignal}} PublishOptions */
@@ -56,6 +57,13 @@ export class Hark {
         signal?: AbortSignal;
     }): Producer;
     /**
+     * Creates a topic, and returns `true`. If it exists, returns `false` and leaves it as it is.
+     * @param {string} name
+     * @param {TopicOptions} [options]
+     * @returns {Promise<boolean>}
+     */
+    createTopic(name: string, options?: TopicOptions): Promise<boolean>;
+    /**
      * Follows topics or patterns. The subscription gets every message that is published after this call has returned.
      * @param {string | string[]} topics
      * @param {SubscribeOptions} [options]
@@ -71,6 +79,16 @@ export class Hark {
      * @param {ConsumeOptions} [options]
      */
     consume(topics: string | string[], group: string, handler: (message: Message) => unknown, options?: ConsumeOptions): Promise<void>;
+    /**
+     * Like `consume`, but passes the handler up to `maxSize` (500) messages at once, and commits all of them or none.
+     * @param {string | string[]} topics
+     * @param {string} group
+     * @param {(messages: Message[]) => unknown} handler
+     * @param {ConsumeOptions & {maxSize?: number}} [options]
+     */
+    consumeBatches(topics: string | string[], group: string, handler: (messages: Message[]) => unknown, { maxSize, ...options }?: ConsumeOptions & {
+        maxSize?: number;
+    }): Promise<void>;
     /**
      * Runs `handler` on the jobs of a queue. A job is done when the handler returns, and is retried if it throws anything but `Reject`.
      * @param {string} topic
@@ -92,8 +110,8 @@ export class Hark {
         signal?: AbortSignal;
     }): Promise<Message>;
     /**
-     * Works on the topic's requests, and replies with the handler's result. The message of a `Reject` reaches the caller.
-     * So does the error of a result that cannot be published.
+     * Works on the topic's requests, and replies with the handler's result. The caller gets the error instead if the handler
+     * throws `Reject`, fails three times, or its result cannot be published.
      * @param {string} topic
      * @param {(job: Job) => unknown} handler
      * @param {WorkOptions} [options]
@@ -116,6 +134,8 @@ export class Hark {
         id?: string;
         signal?: AbortSignal;
     }): Promise<Receipt[]>;
+    /** Stops the readers, and flushes the producers. Running handlers can still use the client, but later calls throw. */
+    close(): Promise<void>;
     #private;
 }
 export type HarkOptions = import("./connection.js").ConnectionOptions & import("./login.js").LoginOptions;
@@ -128,6 +148,7 @@ export type Gap = import("./message.js").Gap;
 export type MessageOptions = import("./message.js").MessageOptions;
 export type SubscribeOptions = import("./subscription.js").SubscribeOptions;
 export type SubscriptionMessage = import("./subscription.js").SubscriptionMessage;
+export type TopicOptions = import("./topics.js").TopicOptions;
 export type Job = import("./worker.js").Job;
 export type WorkOptions = import("./worker.js").WorkOptions;
 export type PublishOptions = MessageOptions & {

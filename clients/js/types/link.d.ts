@@ -20,10 +20,7 @@ export type LinkRequest = {
     } | {
         from: string | undefined;
     };
-    filter: {
-        key?: string;
-        key_prefix?: string;
-    };
+    filter: Record<string, unknown>;
     /**
      * Ends the link.
      */

@@ -22,6 +22,8 @@ export function toWire(topic: string, value: unknown, options: MessageOptions): 
 export function serialize(value: unknown): string | Uint8Array | null;
 /** @param {Uint8Array} bytes */
 export function toBase64(bytes: Uint8Array): string;
+/** @param {string} text */
+export function fromBase64(text: string): Uint8Array<ArrayBuffer>;
 /** A received message. In its texts, U+FFFD replaces bytes that are not UTF-8. */
 export class Message {
     /**
@@ -55,9 +57,10 @@ export class Message {
     get record(): WireRecord;
     /**
      * Parses the text. A deletion is `null`.
-     * @returns {any}
+     * @template [T=any]
+     * @returns {T}
      */
-    json(): any;
+    json<T = any>(): T;
     #private;
 }
 export function keyFields(key: MessageOptions["key"]): {
@@ -66,10 +69,11 @@ export function keyFields(key: MessageOptions["key"]): {
 export function headersOf({ headers }: MessageOptions): (readonly [string, string | Uint8Array<ArrayBufferLike>])[];
 export function randomId(): string;
 export function toBytes(value: string | Uint8Array): Uint8Array;
-export type Key = string | Uint8Array;
+export type Key = string | number | Uint8Array;
+export type MessageHeaders = Record<string, string | Uint8Array> | Iterable<[string, string | Uint8Array]>;
 export type MessageOptions = {
     key?: Key | null;
-    headers?: Record<string, string | Uint8Array>;
+    headers?: MessageHeaders;
 };
 export type WireHeader = string | null | {
     base64: string;

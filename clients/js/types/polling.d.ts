@@ -1,16 +1,13 @@
 /** Reserves a connection for waiting. Returns a function that releases it, or nothing if none is free. */
 export function reserveSlot(): (() => void) | undefined;
 /**
- * Sends a poll or take. Returns nothing if `until` ends the retries.
+ * Sends a poll or take. Returns nothing if `until` ends it.
  * @param {Connection} connection
  * @param {string} path
  * @param {object} body
- * @param {{until?: AbortSignal, persistent: boolean}} options
+ * @param {LongPollOptions} options
  */
-export function longPoll(connection: Connection, path: string, body: object, { until, persistent }: {
-    until?: AbortSignal;
-    persistent: boolean;
-}): Promise<any>;
+export function longPoll(connection: Connection, path: string, body: object, { until, persistent, isBrief, onLate }: LongPollOptions): Promise<any>;
 /**
  * Passes a gap to `onGap`, or else to the client's `onError`.
  * @param {Connection} connection
@@ -19,5 +16,17 @@ export function longPoll(connection: Connection, path: string, body: object, { u
  */
 export function reportGap(connection: Connection, gap: Gap, onGap?: (gap: Gap) => unknown): Promise<void>;
 export const PAUSE_MS: 500;
+export type LongPollOptions = {
+    until?: AbortSignal | undefined;
+    persistent: boolean;
+    /**
+     * Shortens the wait, for a reader that checks whether it has finished.
+     */
+    isBrief?: boolean | undefined;
+    /**
+     * Gets the response that arrives after `until`. Otherwise the request is cancelled.
+     */
+    onLate?: ((page: any) => unknown) | undefined;
+};
 import type { Connection } from "./connection.js";
 import type { Gap } from "./message.js";

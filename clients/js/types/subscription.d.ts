@@ -5,8 +5,9 @@ export class Subscription {
      * @param {Connection} connection
      * @param {string} topic
      * @param {SubscribeOptions} options
+     * @param {AbortSignal} [closed] Closes the subscription.
      */
-    static open(connection: Connection, topic: string, options: SubscribeOptions): Promise<Subscription>;
+    static open(connection: Connection, topic: string, options: SubscribeOptions, closed?: AbortSignal): Promise<Subscription>;
     /**
      * @private
      * @param {Connection} connection
@@ -17,7 +18,7 @@ export class Subscription {
     /** The position after the last message that was returned, or else the start. */
     get cursor(): string;
     /**
-     * Returns the messages that complete the state of the start `"last-per-key"`. Iterating continues after them.
+     * Returns all messages up to the present. With `"last-per-key"`, they are the state. Iterating continues after them.
      * @returns {Promise<Message[]>}
      */
     snapshot(): Promise<Message[]>;
@@ -42,9 +43,13 @@ export type SubscribeOptions = {
      */
     cursor?: string | null | undefined;
     /**
+     * Ends at the present, instead of waiting for more.
+     */
+    until?: "end" | undefined;
+    /**
      * Reads only the messages with this key.
      */
-    key?: string | undefined;
+    key?: import("./message.js").Key | undefined;
     /**
      * Reads only the messages whose key begins with this text.
      */

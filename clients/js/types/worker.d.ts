@@ -3,9 +3,11 @@
  * @param {string} topic
  * @param {string} group
  * @param {(job: Job) => unknown} handler
- * @param {WorkOptions} options
+ * @param {WorkOptions & {retryDelayMs?: number}} options `retryDelayMs` replaces the queue's backoff.
  */
-export function work(connection: Connection, topic: string, group: string, handler: (job: Job) => unknown, { concurrency, leaseMs, onGap, signal }: WorkOptions): Promise<void>;
+export function work(connection: Connection, topic: string, group: string, handler: (job: Job) => unknown, options: WorkOptions & {
+    retryDelayMs?: number;
+}): Promise<void>;
 /** Thrown by a worker's handler to fail its job without further attempts. */
 export class Reject extends Error {
 }
@@ -22,6 +24,10 @@ export type WorkOptions = {
      * Gets the offsets that were deleted before the queue finished them.
      */
     onGap?: ((gap: Gap) => unknown) | undefined;
+    /**
+     * Returns once the queue is empty.
+     */
+    until?: "end" | undefined;
     /**
      * Stops taking jobs. The call returns once the running ones are answered.
      */

@@ -2,8 +2,9 @@ export class Writer {
     /**
      * @param {Connection} connection
      * @param {string} topic
+     * @param {(error: unknown) => void} onRefusal Gets the error of each message that the topic refuses.
      */
-    constructor(connection: Connection, topic: string);
+    constructor(connection: Connection, topic: string, onRefusal: (error: unknown) => void);
     /**
      * @param {AbortSignal} [signal]
      * @returns {Promise<Session>}
@@ -16,11 +17,11 @@ export class Writer {
      */
     fitting(messages: EncodedMessage[], signal?: AbortSignal): Promise<EncodedMessage[]>;
     /**
-     * Stores the messages, and returns the last receipt. Calls must not overlap.
+     * Stores the messages. Calls must not overlap.
      * @param {EncodedMessage[]} messages
      * @param {AbortSignal} [signal]
      */
-    write(messages: EncodedMessage[], signal?: AbortSignal): Promise<any>;
+    write(messages: EncodedMessage[], signal?: AbortSignal): Promise<void>;
     #private;
 }
 export type TopicInfo = {

@@ -49,3 +49,29 @@ def a_transaction_commits_its_input_once(scene: Scene) -> None:
     scene.wait_until_finished(group)
     expect(relay.has_struck, True, "the fault happened")
     scene.expect_stored(output, [json.dumps(it, separators=(",", ":")) for it in jobs(6)])
+
+
+@scenario(also=["asyncio"])
+def a_batch_is_committed_whole_or_not_at_all(scene: Scene) -> None:
+    topic, group = scene.topic(), scene.name()
+    scene.fill(topic, jobs(5) + jobs(1, 5, fail=1))
+    for expected in [4, 2], [2]:
+        member = scene.start("consume", topic=topic, group=group, batch_size=4)
+        member.wait("error")
+        expect([it["size"] for it in member.events("batch")], expected, "the batches")
+
+
+@scenario(slow=True)
+def a_member_that_has_become_slow_hands_partitions_over(scene: Scene) -> None:
+    topic, group = scene.topic(4), scene.name()
+    # The quick messages make the member ask for large responses.
+    for batch in jobs(100), jobs(150, 100, sleep_ms=1000):
+        for partition in range(4):
+            scene.fill(topic, batch, partition=partition)
+    first = scene.start("consume", topic=topic, group=group)
+    first.until("a slow message", lambda: any(it >= 100 for it in job_numbers(first)))
+
+    began = len(first.events("handled"))
+    scene.start("consume", topic=topic, group=group).wait("message")
+    slow = [it for it in job_numbers(first)[began:] if it >= 100]
+    expect(len(slow) < 15, True, f"the first member has handled only a few messages meanwhile, not {len(slow)}")

@@ -73,6 +73,10 @@ def the_client_installs_from_a_package_and_from_git(scene: Scene) -> None:
         # The declarations must work without the types of browsers.
         options = ["--strict", "--noEmit", "--module", "nodenext", "--target", "es2022", "--lib", "es2022", "--types", "node"]
         run([TOOLS / ".bin/tsc", *options, "--typeRoots", TOOLS / "@types", project / "typed.ts"])
+        (project / "typed.cts").write_text(
+            'import { Hark } from "hark-client";\nnew Hark().last("t").then((it) => it?.json<number>());'
+        )
+        run([TOOLS / ".bin/tsc", "--strict", "--noEmit", "--module", "node16", "--target", "es2022", project / "typed.cts"])
 
 
 @scenario(drivers=["chromium"], also=["chromium"])

@@ -131,11 +131,28 @@ def batches_leave_room_for_stamps(scene: Scene) -> None:
     expect({it["headers"]["hark-publisher"] for it in scene.expect_stored(topic, numbers(1000))}, {USER}, "the publishers")
 
 
-@scenario(slow=True)
-def an_oversized_message_fails_the_producer(scene: Scene) -> None:
-    scene.start("produce", topic=scene.topic(), messages=as_messages(["x" * 2_000_000])).fails(
-        "InvalidError", "message_too_large"
-    )
+@scenario(also=["asyncio"])
+def a_refused_message_fails_alone(scene: Scene) -> None:
+    good = [{"text": it, "key": it} for it in numbers(40)]
+    for settings, size in ({}, 2_000_000), ({"max_message_bytes": 1000}, 2000):
+        topic = scene.name()
+        expect(scene.start("create_topic", topic=topic, config=settings).wait("created")[0]["is_new"], True, "the creation")
+        messages = [*good[:15], {"text": "x" * size}, *good[15:]]
+        scene.start("produce", topic=topic, messages=messages).fails("InvalidError", "message_too_large")
+        scene.expect_stored(topic, numbers(40))
+    expect(scene.start("create_topic", topic=topic, config={}).wait("created")[0]["is_new"], False, "a second creation")
+
+
+@scenario()
+def a_lost_connection_and_its_return_are_reported(scene: Scene) -> None:
+    node = scene.node()
+    reader = scene.subscribe("news", {"servers": node.address})
+    for count in 1, 2:
+        node.kill()
+        reader.wait("disconnected", count)
+        node.start()
+        reader.wait("reconnected", count)
+    expect(len(reader.events("disconnected")), 2, "the losses")
 
 
 @scenario(*MODES, slow=True)

@@ -85,3 +85,16 @@ def a_transaction_acknowledges_its_job_once(scene: Scene) -> None:
     scene.wait_until_finished(queue)
     expect(relay.has_struck, True, "the fault happened")
     scene.expect_stored(output, [json.dumps(it, separators=(",", ":")) for it in jobs(4)])
+
+
+@scenario()
+def a_responders_failure_reaches_the_caller(scene: Scene) -> None:
+    topic = scene.name()
+    scene.start("respond", topic=topic)
+    expect(scene.start("request", topic=topic, value={"fail": 2, "n": 1}).done().texts(), ["2"], "the third attempt's reply")
+    caller = scene.start("request", topic=topic, value={"fail": 9})
+    caller.fails("InvalidError", "responder_failed")
+    expect("planned failure" in caller.events("error")[0]["message"], True, "the cause is in the error")
+
+    for name in topic, f"{topic}.replies":
+        expect(scene.cluster.nodes[0].get(f"/admin/topics/{name}")["config"], {"retention_ms": 3_600_000}, "the settings")

@@ -74,8 +74,9 @@ fn tokens_of_real_issuers_work_through_every_door() {
 #[test]
 fn the_python_and_javascript_clients_survive_faults() {
     if is_installed("crates/doors/console/node_modules/playwright-core")
+        && is_installed("tests/clients/hosts/node_modules/jest")
         && has_programs(&["node", "chromium"])
-        && has_packages(&["cryptography", "flit_core", "httpx", "jwt"])
+        && has_packages(&["cryptography", "fastapi", "flit_core", "gunicorn", "jwt"])
         && resolves_localhost()
     {
         check(&mut pytest("tests/clients"));

@@ -19,7 +19,7 @@ export async function run(command, write) {
 	try {
 		const operation = OPERATIONS[command.op];
 		if (!operation) throw new Error(`unknown operation ${command.op}`);
-		await operation(connect(command.client), command, emit, stop.signal);
+		await operation(connect(command.client, emit), command, emit, stop.signal);
 		emit("done");
 	} catch (error) {
 		const { name, message } = /** @type {Error} */ (error);
@@ -30,11 +30,16 @@ export async function run(command, write) {
 	}
 }
 
-/** @param {Fields} client */
-function connect({ servers, token, tokens, user, password, timeout_ms, retry_for_ms }) {
+/** @param {Fields} client @param {Emit} emit */
+function connect({ servers, token, tokens, user, password, timeout_ms, retry_for_ms }, emit) {
 	const nextToken = async () => (tokens.length > 1 ? tokens.shift() : tokens[0]);
 	const login = { token: tokens ? nextToken : token, user, password };
-	return new Hark(servers, { ...login, timeoutMs: timeout_ms, retryForMs: retry_for_ms, onError: () => {} });
+	const events = {
+		onError: () => {},
+		onDisconnect: () => emit("disconnected"),
+		onReconnect: () => emit("reconnected"),
+	};
+	return new Hark(servers, { ...login, ...events, timeoutMs: timeout_ms, retryForMs: retry_for_ms });
 }
 
 /** @type {Record<string, (hark: Hark, command: Fields, emit: Emit, signal: AbortSignal) => Promise<void>>} */
@@ -60,21 +65,35 @@ const OPERATIONS = {
 		await producer.flush();
 	},
 
-	async subscribe(hark, { topic, start, key, key_prefix, cursor, timeout_ms, snapshot }, emit, signal) {
-		const options = { start, key, keyPrefix: key_prefix, cursor, timeoutMs: timeout_ms, signal };
+	async create_topic(hark, { topic, config }, emit) {
+		emit("created", { is_new: await hark.createTopic(topic, { config }) });
+	},
+
+	async subscribe(hark, { topic, start, until, key, key_prefix, cursor, timeout_ms, snapshot }, emit, signal) {
+		const options = { start, until, key, keyPrefix: key_prefix, cursor, timeoutMs: timeout_ms, signal };
 		const subscription = await hark.subscribe(topic, { ...options, onGap: (gap) => emit("gap", gap) });
 		if (snapshot) for (const message of await subscription.snapshot()) emit("message", fieldsOf(message));
 		emit("ready");
 		for await (const message of subscription) emit("message", fieldsOf(message));
 	},
 
-	async consume(hark, { topic, group, session_timeout_ms, output }, emit, signal) {
-		const options = { sessionTimeoutMs: session_timeout_ms, signal };
+	async consume(hark, { topic, group, session_timeout_ms, until, batch_size, output }, emit, signal) {
+		const options = { sessionTimeoutMs: session_timeout_ms, until, signal };
+		const handleBatch = (/** @type {Message[]} */ messages) => {
+			emit("batch", { size: messages.length });
+			messages.forEach(failIfPlanned);
+		};
+		if (batch_size) return hark.consumeBatches(topic, group, handleBatch, { ...options, maxSize: batch_size });
 		await hark.consume(topic, group, handler(hark, "commit", output, emit), options);
 	},
 
-	async work(hark, { topic, queue, concurrency, lease_ms, output }, emit, signal) {
-		await hark.work(topic, queue, handler(hark, "ack", output, emit), { concurrency, leaseMs: lease_ms, signal });
+	async work(hark, { topic, queue, concurrency, lease_ms, until, output }, emit, signal) {
+		await hark.work(topic, queue, handler(hark, "ack", output, emit), {
+			concurrency,
+			leaseMs: lease_ms,
+			until,
+			signal,
+		});
 	},
 
 	async request(hark, { topic, value, timeout_ms }, emit) {
@@ -84,6 +103,7 @@ const OPERATIONS = {
 	async respond(hark, { topic }, emit, signal) {
 		const increment = (/** @type {Message} */ request) => {
 			emit("message", fieldsOf(request));
+			failIfPlanned(request);
 			if (request.json().size) return "x".repeat(request.json().size);
 			if (request.json().unserializable) return Symbol();
 			if (request.json().n === undefined) throw new Reject("no number");
@@ -108,9 +128,9 @@ const OPERATIONS = {
 /** @param {Hark} hark @param {"ack" | "commit"} finish @param {string | undefined} output @param {Emit} emit */
 const handler = (hark, finish, output, emit) => async (/** @type {Message & {attempt?: number}} */ message) => {
 	emit("message", fieldsOf(message));
-	const { sleep_ms, fail = 0 } = message.json();
+	const { sleep_ms } = message.json();
 	if (sleep_ms) await sleep(sleep_ms);
-	if (fail >= (message.attempt ?? 1)) throw new Error(`${"x".repeat(600)} planned failure`);
+	failIfPlanned(message);
 	if (output) {
 		await hark.transaction((transaction) => {
 			transaction.publish(output, message.text);
@@ -119,6 +139,11 @@ const handler = (hark, finish, output, emit) => async (/** @type {Message & {att
 	}
 	emit("handled", { partition: message.partition, offset: message.offset });
 };
+
+/** @param {Message & {attempt?: number}} message */
+function failIfPlanned(message) {
+	if (message.json().fail >= (message.attempt ?? 1)) throw new Error(`${"x".repeat(600)} planned failure`);
+}
 
 /** @param {Message & {cursor?: string, attempt?: number}} message */
 function fieldsOf(message) {

@@ -6,6 +6,7 @@ import { once } from "node:events";
 import { readFile, readdir } from "node:fs/promises";
 import { createServer } from "node:http";
 import { after, describe, test } from "node:test";
+import { decodeCursor } from "../../../../clients/js/src/cursor.js";
 import { Hark, Reject } from "../../../../clients/js/src/index.js";
 import { readEvents } from "../../../../clients/js/src/streams.js";
 
@@ -160,6 +161,46 @@ describe("the JavaScript client", { concurrency: true }, () => {
 		await hark.publish(output, "end");
 		assert.deepEqual([(await results.next()).value?.text, (await results.next()).value?.text], ["C", "end"]);
 		results.close();
+	});
+
+	test("collections, errors, numeric keys and a Headers object keep their contents", async () => {
+		const topic = `${wide}.plain`;
+		const value = [new Map([["a", new Set([1])]]), new RangeError("bad")];
+		await hark.publish(topic, value, { key: 42, headers: new Headers({ source: "shop" }) });
+		await hark.publish(topic, "later", { delayMs: 1e6 + 0.5 });
+
+		const messages = await hark.subscribe(topic, { key: 42, start: "earliest" });
+		const { text, headers } = (await messages.next()).value ?? assert.fail();
+		messages.close();
+		assert.deepEqual([text, headers.source], ['[{"a":[1]},{"name":"RangeError","message":"bad"}]', "shop"]);
+	});
+
+	test("rare cursors are decoded", () => {
+		const id = Array(8).fill(7);
+		const runs = [2, ...id, ...id, 2, 0, 2, 2, 0, 10, 0, 0, 1, 0, 0];
+		const sparse = [48, 1, 1, 1, 3, 9, 1, ...id, 5, 1, 4, 3, 0xac, 2];
+		const decode = (/** @type {number[]} */ bytes) =>
+			Object.fromEntries(decodeCursor(Buffer.from(bytes).toString("base64url")).get("07".repeat(8)) ?? []);
+		assert.deepEqual([runs, sparse].map(decode), [
+			{ 0: 5, 1: 5, 2: 4, 5: 4 },
+			{ 1: 4, 3: 300 },
+		]);
+	});
+
+	test("a handler keeps a closed client until it returns", async () => {
+		const topic = `${wide}.closing`;
+		const client = new Hark();
+		await client.publish(topic, "job");
+		const waiting = (await client.subscribe(`${topic}.quiet`)).next();
+
+		/** @type {string[]} */
+		const read = [];
+		await client.work(topic, topic, async () => {
+			await client.close();
+			for await (const it of await client.subscribe(topic, { start: "earliest", until: "end" })) read.push(it.text);
+		});
+		assert.deepEqual([read, (await waiting).done], [["job"], true]);
+		await assert.rejects(client.publish(topic, "late"), { code: "client_closed" });
 	});
 
 	test("a rejected job fails at once, with its cause", async () => {

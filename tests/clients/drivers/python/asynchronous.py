@@ -7,7 +7,7 @@ import sys
 from contextlib import suppress
 from functools import partial
 
-from hark import AsyncHark, Job, Message
+from hark import AsyncHark, InvalidError, Job, Message
 from protocol import Aborted, Command, fail_if_planned, write
 
 tasks: dict[int, asyncio.Task[None]] = {}
@@ -46,13 +46,21 @@ async def perform(hark: AsyncHark, command: Command) -> None:
             values = [it["value"] for it in command.messages()]
             command.report_receipt(await hark.publish_if(topic, *values, key=command["key"], version=command.get("version")))
         case "produce":
+            refusals = []
             async with hark.producer(topic) as producer:
                 for it in command.messages():
-                    await producer.send(**it)
+                    try:
+                        await producer.send(**it)
+                    except InvalidError as error:
+                        refusals.append(error)
                     if command.pause:
                         await asyncio.sleep(command.pause)
+            if refusals:
+                raise refusals[0]
+        case "create_topic":
+            command.report("created", is_new=await hark.create_topic(topic, **command["config"]))
         case "subscribe":
-            options = command.options("start", "key", "key_prefix", "cursor", "timeout_ms")
+            options = command.options("start", "until", "key", "key_prefix", "cursor", "timeout_ms")
             subscription = await hark.subscribe(topic, on_gap=command.report_gap, **options)
             if command.get("snapshot"):
                 for message in await subscription.snapshot():
@@ -60,10 +68,12 @@ async def perform(hark: AsyncHark, command: Command) -> None:
             command.report("ready")
             async for message in subscription:
                 command.report_message(message)
+        case "consume" if "batch_size" in command:
+            await hark.consume_batches(topic, command["group"], command.handle_batch, max_size=command["batch_size"])
         case "consume":
-            await hark.consume(topic, command["group"], handler, **command.options("session_timeout_ms"))
+            await hark.consume(topic, command["group"], handler, **command.options("session_timeout_ms", "until"))
         case "work":
-            await hark.work(topic, command["queue"], handler, **command.options("concurrency", "lease_ms"))
+            await hark.work(topic, command["queue"], handler, **command.options("concurrency", "lease_ms", "until"))
         case "request":
             command.report_message(await hark.request(topic, command["value"], **command.options("timeout_ms")))
         case "respond":

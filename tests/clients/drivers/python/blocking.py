@@ -6,7 +6,7 @@ import threading
 import time
 from functools import partial
 
-from hark import Hark, Job, Message
+from hark import Hark, InvalidError, Job, Message
 from protocol import Aborted, Command, fail_if_planned, write
 
 clients: dict[int, Hark] = {}
@@ -44,13 +44,21 @@ def perform(hark: Hark, command: Command) -> None:
             values = [it["value"] for it in command.messages()]
             command.report_receipt(hark.publish_if(topic, *values, key=command["key"], version=command.get("version")))
         case "produce":
+            refusals = []
             with hark.producer(topic) as producer:
                 for it in command.messages():
-                    producer.send(**it)
+                    try:
+                        producer.send(**it)
+                    except InvalidError as error:
+                        refusals.append(error)
                     if command.pause:
                         time.sleep(command.pause)
+            if refusals:
+                raise refusals[0]
+        case "create_topic":
+            command.report("created", is_new=hark.create_topic(topic, **command["config"]))
         case "subscribe":
-            options = command.options("start", "key", "key_prefix", "cursor", "timeout_ms")
+            options = command.options("start", "until", "key", "key_prefix", "cursor", "timeout_ms")
             subscription = hark.subscribe(topic, on_gap=command.report_gap, **options)
             if command.get("snapshot"):
                 for message in subscription.snapshot():
@@ -58,10 +66,12 @@ def perform(hark: Hark, command: Command) -> None:
             command.report("ready")
             for message in subscription:
                 command.report_message(message)
+        case "consume" if "batch_size" in command:
+            hark.consume_batches(topic, command["group"], command.handle_batch, max_size=command["batch_size"])
         case "consume":
-            hark.consume(topic, command["group"], handler, **command.options("session_timeout_ms"))
+            hark.consume(topic, command["group"], handler, **command.options("session_timeout_ms", "until"))
         case "work":
-            hark.work(topic, command["queue"], handler, **command.options("concurrency", "lease_ms"))
+            hark.work(topic, command["queue"], handler, **command.options("concurrency", "lease_ms", "until"))
         case "request":
             command.report_message(hark.request(topic, command["value"], **command.options("timeout_ms")))
         case "respond":

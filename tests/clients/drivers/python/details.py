@@ -2,13 +2,25 @@
 
 import asyncio
 import base64
+import json
 import os
+import random
 import sys
+import threading
+import time
+import urllib.request
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from dataclasses import dataclass
+from datetime import date
+from decimal import Decimal
+from uuid import UUID
 
-from hark import AsyncHark, AuthError, Hark, InvalidError, Job, Reject, TimedOutError
+from hark import AsyncHark, AuthError, Hark, InvalidError, Job, Receipt, Reject, TimedOutError, UnavailableError
+from hark._checksum import crc32c
 from hark._formats import Cursor
+from pydantic import BaseModel
 
 topic, address, ca = sys.argv[1:]
 
@@ -60,6 +72,129 @@ def the_tail_of_a_cursor_is_opaque() -> None:
         cursor.topics[b""][1] = 3
         moved = Cursor.parse(str(cursor))
         assert moved and (moved.head, moved.topics, moved.tail) == (data[:17], {b"": {0: 5, 1: 3}}, tail), moved
+
+
+def the_checksum_is_right_at_every_size() -> None:
+    for size in 0, 3, 4, 836, 837, 1671, 1672, 5001, 70_000:
+        data = random.Random(size).randbytes(size)
+        state = 0xFFFFFFFF
+        for byte in data:
+            state ^= byte
+            for _ in range(8):
+                state = state >> 1 ^ (0x82F63B78 if state & 1 else 0)
+        assert crc32c(data) == state ^ 0xFFFFFFFF, size
+
+
+def common_types_are_serialized(hark: Hark) -> None:
+    @dataclass
+    class Line:
+        price: Decimal
+
+    class Order(BaseModel):
+        day: date
+
+    name = f"{topic}.values"
+    id = UUID(int=1)
+    hark.publish(name, [id, date(2026, 1, 31), Line(Decimal("0.10")), Order(day=date(2026, 2, 1))], key=id)
+    newest = hark.last(name, key=str(id))
+    assert newest and newest.json() == [str(id), "2026-01-31", {"price": "0.10"}, {"day": "2026-02-01"}], newest
+
+    for key in 42, b"\xff":
+        Hark(address, serializer=repr).publish(name, {1}, key=key)
+        assert [it.text for it in hark.subscribe(name, key=key, start="earliest", until="end")] == ["{1}"]
+        assert hark.last(name, key=key)
+
+
+def one_reader_stops_alone(hark: Hark) -> None:
+    name = f"{topic}.alone"
+    hark.publish(name, "first")
+    stop = threading.Event()
+    started = threading.Semaphore(0)
+    messages = hark.subscribe(name)
+
+    with ThreadPoolExecutor() as pool:
+        readers = [
+            pool.submit(hark.consume, name, f"{name}.group", lambda _: started.release(), stop=stop),
+            pool.submit(hark.work, name, f"{name}.queue", lambda _: started.release(), stop=stop),
+        ]
+        reading = pool.submit(list, messages)
+        assert started.acquire(timeout=60) and started.acquire(timeout=60)
+        stop.set()
+        messages.close()
+        assert [it.result() for it in readers] == [None, None] and reading.result() == []
+    assert len(hark.subscribe(name, start="earliest").snapshot()) == 1
+
+
+def a_handler_keeps_a_closed_client() -> None:
+    def read() -> list[str]:
+        return [next(hark.subscribe(name, start="earliest")).text]
+
+    def handle(job: Job) -> None:
+        hark.close()
+        # The handler's own threads count too.
+        with ThreadPoolExecutor() as pool:
+            texts.extend(pool.submit(read).result())
+
+    name = f"{topic}.closing"
+    texts: list[str] = []
+    hark = Hark(address)
+    hark.publish(name, "job")
+    unfinished = hark.subscribe(name, start="earliest", until="end")
+    hark.work(name, name, handle)
+    assert texts == ["job"], texts
+
+    with raises(UnavailableError, "stopped"):
+        list(unfinished)
+    with raises(InvalidError, "client_closed"):
+        hark.subscribe(name)
+    with hark:
+        hark.work(name, name, handle, until="end")
+    assert texts == ["job"], "the job was not acknowledged"
+
+
+def a_lost_lease_is_reported(hark: Hark) -> None:
+    def handle(job: Job) -> None:
+        stop.set()
+        answer = json.dumps({"group": name, "leases": [job._lease]}).encode()
+        urllib.request.build_opener(urllib.request.ProxyHandler({})).open(f"http://{address}/reject", answer).close()
+        deadline = time.monotonic() + 60
+        while not job.is_lease_lost and time.monotonic() < deadline:
+            time.sleep(0.05)
+        seen.append(job.is_lease_lost)
+
+    name = f"{topic}.lost"
+    stop = threading.Event()
+    seen: list[bool] = []
+    lost: list[Job] = []
+    hark.publish(name, "job")
+    hark.work(name, name, handle, lease=4, stop=stop, on_lease_lost=lost.append)
+    assert (seen, len(lost)) == ([True], 1), (seen, lost)
+
+
+def a_failed_producer_recovers() -> None:
+    with Hark(address) as hark:
+        producer = hark.producer(f"{topic}.recovered")
+        hark._transport._login._header = "Bearer hark_wrong"
+        producer.send("lost")
+        with raises(AuthError, "not_authenticated"):
+            producer.flush()
+
+        hark._transport._login._header = None
+        producer.send("stored")
+    assert [it.text for it in Hark(address).subscribe(f"{topic}.recovered", start="earliest", until="end")] == ["stored"]
+
+
+async def concurrent_publishes_get_their_own_outcomes() -> None:
+    name = f"{topic}.shared"
+    async with AsyncHark(address) as hark:
+        await hark.create_topic(name, partitions=1, max_message_bytes=1000)
+        publishes = [hark.publish(name, "x" * 2000 if n == 300 else n) for n in range(600)]
+        outcomes = await asyncio.gather(*publishes, return_exceptions=True)
+        stored = {it.offset: it.json() async for it in hark.subscribe(name, start="earliest", until="end")}
+
+    assert isinstance(outcomes.pop(300), InvalidError)
+    values = [stored[it.offset or 0] for it in outcomes if isinstance(it, Receipt)]
+    assert values == [n for n in range(600) if n != 300] and len(stored) == 599, values
 
 
 def a_fork_is_another_producer(hark: Hark) -> None:
@@ -132,6 +267,13 @@ with Hark(address, ca=ca) as client:
     a_copy_with_all_headers_is_a_new_message(client)
     a_fork_is_another_producer(client)
     mistakes_are_named(client)
+    common_types_are_serialized(client)
+    one_reader_stops_alone(client)
+    a_lost_lease_is_reported(client)
+the_checksum_is_right_at_every_size()
+a_handler_keeps_a_closed_client()
+a_failed_producer_recovers()
+asyncio.run(concurrent_publishes_get_their_own_outcomes())
 rare_cursors_are_decoded()
 the_tail_of_a_cursor_is_opaque()
 a_rejected_job_is_not_retried()

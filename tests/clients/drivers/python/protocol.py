@@ -27,6 +27,8 @@ class Command(dict[str, Any]):
 
     def client_options(self) -> dict[str, Any]:
         options = _options(self["client"], "servers", "token", "user", "password", "timeout_ms", "retry_for_ms")
+        options["on_disconnect"] = lambda _: self.report("disconnected")
+        options["on_reconnect"] = lambda: self.report("reconnected")
         if tokens := self["client"].get("tokens"):
             options["token"] = itertools.chain(tokens, itertools.repeat(tokens[-1])).__next__
         return options
@@ -45,6 +47,7 @@ class Command(dict[str, Any]):
 
     def reply(self, request: Job) -> object:
         self.report_message(request)
+        fail_if_planned(request)
         match request.json():
             case {"n": n}:
                 return n + 1
@@ -53,6 +56,11 @@ class Command(dict[str, Any]):
             case {"unserializable": True}:
                 return object()
         raise Reject("no number")
+
+    def handle_batch(self, messages: list[Message]) -> None:
+        self.report("batch", size=len(messages))
+        for it in messages:
+            fail_if_planned(it)
 
     def report(self, event: str, **fields: object) -> None:
         write({"id": self["id"], "event": event, **fields})

@@ -1,0 +1,75 @@
+/** @import { Connection } from "./connection.js" */
+/** @import { Positions } from "./cursor.js" */
+/**
+ * A change of mode or partition count gives a topic a new id, and a reader passes through these ids in order.
+ * `offsets` has the offset after the last message of each partition that has any.
+ * @typedef {{id: string, offsets: [number, number][]}} TopicEnd
+ */
+/**
+ * @typedef {object} PollAnswer
+ * @property {string} cursor
+ * @property {boolean} [snapshot]
+ * @property {Record<string, string>} [topic_ids]
+ * @property {{topic?: string, reason: string}[]} [unavailable]
+ */
+/** @param {unknown} until */
+export function checkUntil(until: unknown): void;
+/**
+ * Returns the topics that a poll has covered, or could not reach.
+ * @param {string} topic
+ * @param {PollAnswer} answer
+ */
+export function topicsIn(topic: string, { topic_ids, unavailable }: PollAnswer): string[];
+/**
+ * Returns an end after every message that has been acknowledged so far, or nothing if the topic does not exist.
+ * @param {Connection} connection
+ * @param {string} topic
+ * @param {AbortSignal} [signal]
+ * @returns {Promise<TopicEnd | undefined>}
+ */
+export function fetchEnd(connection: Connection, topic: string, signal?: AbortSignal): Promise<TopicEnd | undefined>;
+/**
+ * Returns whether a group has committed up to the ends, or a group or queue has nothing left at all.
+ * @param {Connection} connection
+ * @param {string} group
+ * @param {Map<string, TopicEnd>} ends
+ */
+export function hasFinished(connection: Connection, group: string, ends: Map<string, TopicEnd>): Promise<boolean>;
+export function namingTopics(topic: string): {
+    topic: string;
+    topic_ids: true | undefined;
+    timeout_ms: number;
+};
+/** Decides whether the polls of a reader without a group have reached the ends. */
+export class ReadGoal {
+    /**
+     * @param {Connection} connection
+     * @param {string[]} topics
+     * @param {AbortSignal} signal
+     */
+    constructor(connection: Connection, topics: string[], signal: AbortSignal);
+    /**
+     * Examines the next response. Pauses if it has not advanced, and throws if that lasts.
+     * @param {PollAnswer} answer
+     */
+    isReached({ cursor, snapshot, unavailable }: PollAnswer): Promise<boolean>;
+    #private;
+}
+/**
+ * A change of mode or partition count gives a topic a new id, and a reader passes through these ids in order.
+ * `offsets` has the offset after the last message of each partition that has any.
+ */
+export type TopicEnd = {
+    id: string;
+    offsets: [number, number][];
+};
+export type PollAnswer = {
+    cursor: string;
+    snapshot?: boolean | undefined;
+    topic_ids?: Record<string, string> | undefined;
+    unavailable?: {
+        topic?: string;
+        reason: string;
+    }[] | undefined;
+};
+import type { Connection } from "./connection.js";
