@@ -65,7 +65,9 @@ class Leases:
         if error and error["code"] == "lease_lost":
             await self._report_lost(job)
         elif error:
-            log.warning("%s/%d@%d may run again, because its answer failed: %s", job.topic, job.partition, job.offset, error["message"])
+            log.warning(
+                "%s/%d@%d may run again, because its answer failed: %s", job.topic, job.partition, job.offset, error["message"]
+            )
 
     async def renew(self, has_ended: Condition) -> None:
         """Extends the leases that have used a quarter of their time."""

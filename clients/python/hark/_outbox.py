@@ -39,7 +39,7 @@ class Outbox:
         self._accepted = 0
         # The number of leading messages that are stored or lost.
         self._settled = 0
-        # The process or event loop in which the sender runs, or None if it has ended.
+        # The runtime's scope in which the sender runs, or None if it has ended.
         self._sender_scope: object = None
         self._sender: Task | None = None
         self._waiters: list[Event] = []
@@ -64,7 +64,7 @@ class Outbox:
             self._queued.append(record)
             self._queued_bytes += len(record[1]) + RECORD_MEMORY_BYTES
             self._accepted += 1
-            has_sender = self._sender_scope == scope
+            has_sender = self._sender_scope is scope
 
         if not has_sender:
             self._start_sender()
@@ -131,7 +131,7 @@ class Outbox:
         """Starts the sender if it has ended, or was left behind in an event loop that no longer runs."""
         scope = self._runtime.scope()
         with self._lock:
-            if self._sender_scope == scope:
+            if self._sender_scope is scope:
                 return
             self._sender_scope = scope
 
@@ -154,7 +154,7 @@ class Outbox:
     async def _drain(self, scope: object) -> None:
         while True:
             with self._lock:
-                if self._sender_scope != scope:
+                if self._sender_scope is not scope:
                     return
                 if self._settled >= self._accepted:
                     self._sender_scope = None

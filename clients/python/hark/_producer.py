@@ -1,13 +1,14 @@
 """Producers, which send many messages in batches."""
 
 import os
+import sys
 
 from . import _formats as formats
 from ._errors import InvalidError
 from ._lifecycle import Lifecycle
 from ._outbox import Outbox
 from ._runtime import run
-from ._tracing import with_trace_context
+from ._tracing import TRACING_API, with_trace_context
 from ._transport import Transport
 from ._values import Headers, Key, Serializer, header_pairs, key_text, to_bytes
 from ._writer import Record
@@ -62,8 +63,7 @@ class AsyncProducer:
         # These are the most common types, and a call costs as much as encoding them.
         key_data = None if key is None else key.encode() if type(key) is str else to_bytes(key, key_text)
         data = value if type(value) is bytes else value.encode() if type(value) is str else to_bytes(value, self._serializer)
-        headers = with_trace_context(headers)
-        pairs = [(name.encode(), to_bytes(text, key_text)) for name, text in header_pairs(headers)] if headers else ()
+        pairs = _encoded(with_trace_context(headers)) if headers or TRACING_API in sys.modules else ()
 
         record = (key_data, formats.record_fields(key_data, data, pairs))
         is_queued = len(record[1]) <= self._accepted_bytes_max and self._outbox().try_add(record)
@@ -83,6 +83,10 @@ class AsyncProducer:
     def _outbox(self) -> Outbox:
         process = os.getpid()
         return self._outboxes.get(process) or self._outboxes.setdefault(process, Outbox(self._transport, self._topic))
+
+
+def _encoded(headers: Headers) -> list[tuple[bytes, bytes | None]]:
+    return [(name.encode(), to_bytes(text, key_text)) for name, text in header_pairs(headers)]
 
 
 class Producer:

@@ -74,8 +74,8 @@ class BlockingRuntime:
         self._pools: dict[int, Pool] = {}
 
     def scope(self) -> object:
-        """Identifies the place in which a task that starts now keeps running."""
-        return os.getpid()
+        """Identifies the place within this process in which a task that starts now keeps running."""
+        return self
 
     async def pool(self) -> Pool:
         # A forked process must not use its parent's connections.

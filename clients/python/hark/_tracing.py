@@ -7,18 +7,18 @@ from contextlib import AbstractContextManager, nullcontext
 from functools import cache
 from typing import Any
 
-API = "opentelemetry.trace"
+TRACING_API = "opentelemetry.trace"
 # A span keeps no more links by default.
 LINKS_MAX = 128
 
 
 def is_tracing() -> bool:
-    return API in sys.modules
+    return TRACING_API in sys.modules
 
 
 def with_trace_context(headers: Mapping[str, Any] | None) -> Mapping[str, Any] | None:
     """Adds the current span. It replaces the context in forwarded headers."""
-    if API not in sys.modules:
+    if TRACING_API not in sys.modules:
         return headers
 
     context: dict[str, str] = {}
@@ -34,7 +34,7 @@ def handler_span(topic: str, group: str, headers: Sequence[Mapping[str, Any]]) -
     if not traced:
         return nullcontext()
 
-    trace = sys.modules[API]
+    trace = sys.modules[TRACING_API]
     contexts = [_propagator().extract(_text_headers(it)) for it in traced[:LINKS_MAX]]
     if len(headers) == 1:
         relation = {"context": contexts[0]}
@@ -55,4 +55,4 @@ def _text_headers(headers: Mapping[str, Any]) -> dict[str, str]:
 @cache
 def _propagator() -> Any:
     """The global propagator may add other headers, and a node would then take a repeated message id for a reused one."""
-    return importlib.import_module(f"{API}.propagation.tracecontext").TraceContextTextMapPropagator()
+    return importlib.import_module(f"{TRACING_API}.propagation.tracecontext").TraceContextTextMapPropagator()
