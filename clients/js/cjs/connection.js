@@ -12,6 +12,7 @@ const BACKOFF_MAX_MS = 2000;
 const PROBE_MS = 2000;
 const UPLOAD_BYTES_PER_MS = 64;
 const retryAfterMs = new WeakMap();
+const isGatewayError = (status) => status === 502 || status === 504;
 class Connection {
     #login;
     #preferred = 0;
@@ -83,7 +84,7 @@ class Connection {
                     throw error;
                 if (exports.IN_BROWSER && !this.#hasResponse)
                     await this.#checkOrigin(server);
-                if (error.code === "unreachable")
+                if (error.code === "unreachable" || isGatewayError(error.status))
                     this.#noteUnreachable(server, error);
                 if (performance.now() >= deadline) {
                     if (!persistent)
@@ -108,7 +109,7 @@ class Connection {
         const request = { method: body ? "POST" : "GET", headers, body: (body), signal };
         const response = await fetch(server + path, request).catch((cause) => Promise.reject(unreachable(server, cause)));
         this.#hasResponse = true;
-        if (this.#unreachable.size > 0 && response.status !== 502 && response.status !== 504)
+        if (this.#unreachable.size > 0 && !isGatewayError(response.status))
             this.#noteResponse();
         this.#hasReachedHark ||= response.headers.get("content-type") === "text/event-stream";
         if (response.ok)

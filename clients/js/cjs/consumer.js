@@ -45,7 +45,7 @@ class Consumer {
                     const body = { ...this.#session, from: (0, subscription_js_1.startText)(start), cursor: this.#cursor, max: this.#max };
                     const page = await (0, polling_js_1.longPoll)(this.#connection, "/poll", body, { until: signal, persistent, isBrief: !!ends });
                     persistent = true;
-                    if (ends && page?.generation > 0 && (await (0, ends_js_1.hasFinished)(this.#connection, this.#member.group, ends)))
+                    if (ends && page?.generation > 0 && (await (0, ends_js_1.hasFinished)(this.#connection, this.#member.group, ends, signal)))
                         return;
                     if (page)
                         await this.#handlePage(page, handler);
@@ -66,10 +66,11 @@ class Consumer {
         }
     }
     async #fetchEnds() {
-        const polled = await this.#connection.request("/poll", { ...(0, ends_js_1.namingTopics)(this.#topic), max: 1 });
+        const { signal } = this.#options;
+        const polled = await this.#connection.request("/poll", { ...(0, ends_js_1.namingTopics)(this.#topic), max: 1 }, { signal });
         const ends = new Map();
         for (const topic of (0, ends_js_1.topicsIn)(this.#topic, polled)) {
-            const end = await (0, ends_js_1.fetchEnd)(this.#connection, topic);
+            const end = await (0, ends_js_1.fetchEnd)(this.#connection, topic, signal);
             if (end)
                 ends.set(topic, end);
         }

@@ -33,6 +33,7 @@ async function fetchEnd(connection, topic, signal) {
             return {
                 id: described.id.slice(0, cursor_js_1.ID_DIGITS),
                 offsets: filled.map(({ partition, end = 0 }) => [partition, end]),
+                isEmpty: filled.length === 0 && !described.predecessors,
             };
         }
         if (performance.now() >= deadline) {
@@ -44,11 +45,13 @@ async function fetchEnd(connection, topic, signal) {
 class ReadGoal {
     #connection;
     #signal;
+    #isState;
     #ends;
     #previous = "";
     #previousTopics = new Map();
     #stallDeadline = 0;
-    constructor(connection, topics, signal) {
+    constructor(connection, topics, signal, isState) {
+        this.#isState = isState;
         this.#connection = connection;
         this.#signal = signal;
         this.#ends = new Map(topics.map((it) => [it, undefined]));
@@ -58,7 +61,7 @@ class ReadGoal {
         const hasAdvanced = cursor !== this.#previous;
         for (const [topic, known] of this.#ends) {
             const isObsolete = !hasAdvanced || (known && !topics.has(known.id) && this.#previousTopics.has(known.id));
-            const end = known && !isObsolete ? known : await fetchEnd(this.#connection, topic, this.#signal);
+            const end = known && !isObsolete ? known : await this.#fetchEnd(topic);
             const positions = end && topics.get(end.id);
             this.#ends.set(topic, end);
             const isRead = positions && end.offsets.every(([partition, offset]) => (positions.get(partition) ?? 0) >= offset);
@@ -81,10 +84,17 @@ class ReadGoal {
         }
         return false;
     }
+    #fetchEnd(topic) {
+        return fetchEnd(this.#connection, topic, this.#signal).catch((error) => {
+            if (!(this.#isState && error instanceof errors_js_1.AuthError))
+                throw error;
+            return undefined;
+        });
+    }
 }
 exports.ReadGoal = ReadGoal;
-async function hasFinished(connection, group, ends) {
-    const described = await describe(connection, `/admin/groups/${encodeURIComponent(group)}`);
+async function hasFinished(connection, group, ends, signal) {
+    const described = await describe(connection, `/admin/groups/${encodeURIComponent(group)}`, signal);
     if (!described)
         return ends.size === 0;
     if (described.lag === 0)
@@ -93,7 +103,12 @@ async function hasFinished(connection, group, ends) {
     for (const { topic, partition, offset } of described.commits) {
         commits.set(`${topic}/${partition}`, Math.max(offset, commits.get(`${topic}/${partition}`) ?? 0));
     }
-    const isCommitted = ([topic, { offsets }]) => offsets.length > 0 && offsets.every(([partition, end]) => (commits.get(`${topic}/${partition}`) ?? 0) >= end);
+    for (const [topic, end] of ends) {
+        if (end.offsets.length === 0 && !end.isEmpty)
+            ends.set(topic, (await fetchEnd(connection, topic, signal)) ?? end);
+    }
+    const isCommitted = ([topic, { offsets, isEmpty }]) => isEmpty ||
+        (offsets.length > 0 && offsets.every(([partition, end]) => (commits.get(`${topic}/${partition}`) ?? 0) >= end));
     return ends.size > 0 && [...ends].every(isCommitted);
 }
 function describe(connection, path, signal) {

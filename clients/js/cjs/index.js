@@ -95,6 +95,7 @@ class Hark {
     }
     async close() {
         this.#lifecycle.close();
+        await this.#lifecycle.untilReadersEnd(this.#connection.retryForMs);
         await producer_js_1.Producer.flushAll(this.#connection);
     }
     #open() {

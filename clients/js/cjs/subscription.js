@@ -18,6 +18,7 @@ class Subscription {
     #isClosed = false;
     #cursor;
     #link;
+    #unread;
     constructor(connection, topic, options) {
         this.#connection = connection;
         this.#topic = topic;
@@ -56,6 +57,7 @@ class Subscription {
                 messages.push(new message_js_1.Message(this.#topic, record));
             cursor = page.cursor;
         }
+        this.#unread = undefined;
         this.#cursor = cursor;
         return messages;
     }
@@ -94,25 +96,30 @@ class Subscription {
         yield* this.#options.until ? this.#readUpToEnd() : this.#follow();
     }
     async *#readUpToEnd() {
-        for await (const { records, cursor } of this.#pagesUpToEnd()) {
-            for (const [index, record] of records.entries()) {
+        for await (const page of this.#pagesUpToEnd()) {
+            this.#unread = page;
+            for (let record; (record = page.records.shift());) {
                 this.#ended.signal.throwIfAborted();
-                if (index === records.length - 1)
-                    this.#cursor = cursor;
+                if (page.records.length === 0)
+                    this.#cursor = page.cursor;
                 yield Object.assign(new message_js_1.Message(this.#topic, record), { cursor: this.#cursor });
             }
-            this.#cursor = cursor;
+            this.#unread = undefined;
+            this.#cursor = page.cursor;
         }
     }
     async *#pagesUpToEnd() {
         const { signal } = this.#ended;
-        const body = { ...this.#filter(), ...(0, ends_js_1.namingTopics)(this.#topic), cursor: this.#cursor, max: CATCH_UP_RECORDS };
+        const cursor = this.#unread?.cursor ?? this.#cursor;
+        const body = { ...this.#filter(), ...(0, ends_js_1.namingTopics)(this.#topic), cursor, max: CATCH_UP_RECORDS };
+        if (this.#unread)
+            yield this.#unread;
         let goal;
         for (;;) {
             const page = await this.#connection.request("/poll", body, { signal });
             for (const gap of page.gaps ?? [])
                 await this.#reportGap(gap);
-            goal ??= new ends_js_1.ReadGoal(this.#connection, (0, ends_js_1.topicsIn)(this.#topic, page), signal);
+            goal ??= new ends_js_1.ReadGoal(this.#connection, (0, ends_js_1.topicsIn)(this.#topic, page), signal, this.#options.start === "last-per-key");
             const isLast = await goal.isReached(page);
             yield page;
             if (isLast)

@@ -48,7 +48,7 @@ async function work(connection, topic, group, handler, options) {
                 await (0, polling_js_1.reportGap)(connection, { ...gap, topic }, onGap);
             }
             const mayBeEmpty = until === "end" && page?.records.length === 0 && !signal?.aborted;
-            if (mayBeEmpty && (page.awaits_topic || (await (0, ends_js_1.hasFinished)(connection, group, new Map()))))
+            if (mayBeEmpty && (page.awaits_topic || (await (0, ends_js_1.hasFinished)(connection, group, new Map(), signal))))
                 return;
             if (running.size >= concurrency) {
                 await new Promise((resolve) => {

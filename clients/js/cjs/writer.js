@@ -9,7 +9,7 @@ const REQUESTS_MAX = 4;
 const BATCH_BYTES_MAX = 512 << 10;
 const RESTART_PAUSE_MS = 100;
 const isOutdated = (error) => (0, errors_js_1.hasCode)(error, "topic_changed", "topic_replaced", "out_of_order_sequence", "producer_fenced");
-const isRefusal = (error) => (0, errors_js_1.hasCode)(error, "message_too_large", "body_too_large", "invalid_batch", "invalid_request");
+const isRefusal = (error) => (0, errors_js_1.hasCode)(error, "invalid_batch", "invalid_request") || (error instanceof errors_js_1.HarkError && error.status === 413);
 class Writer {
     #connection;
     #topic;

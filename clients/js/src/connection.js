@@ -40,6 +40,12 @@ const UPLOAD_BYTES_PER_MS = 64;
  */
 const retryAfterMs = new WeakMap();
 
+/**
+ * Returns whether a proxy has failed to reach its node.
+ * @param {number | undefined} status
+ */
+const isGatewayError = (status) => status === 502 || status === 504;
+
 export class Connection {
 	#login;
 	#preferred = 0;
@@ -141,7 +147,7 @@ export class Connection {
 
 				if (!(error instanceof UnavailableError) || until?.aborted) throw error;
 				if (IN_BROWSER && !this.#hasResponse) await this.#checkOrigin(server);
-				if (error.code === "unreachable") this.#noteUnreachable(server, error);
+				if (error.code === "unreachable" || isGatewayError(error.status)) this.#noteUnreachable(server, error);
 
 				if (performance.now() >= deadline) {
 					if (!persistent) throw error;
@@ -176,7 +182,7 @@ export class Connection {
 
 		const response = await fetch(server + path, request).catch((cause) => Promise.reject(unreachable(server, cause)));
 		this.#hasResponse = true;
-		if (this.#unreachable.size > 0 && response.status !== 502 && response.status !== 504) this.#noteResponse();
+		if (this.#unreachable.size > 0 && !isGatewayError(response.status)) this.#noteResponse();
 		this.#hasReachedHark ||= response.headers.get("content-type") === "text/event-stream";
 
 		if (response.ok) return response;

@@ -87,7 +87,8 @@ export class Consumer {
 					persistent = true;
 
 					// Before its first assignment, a group knows of no lag.
-					if (ends && page?.generation > 0 && (await hasFinished(this.#connection, this.#member.group, ends))) return;
+					if (ends && page?.generation > 0 && (await hasFinished(this.#connection, this.#member.group, ends, signal)))
+						return;
 					if (page) await this.#handlePage(page, handler);
 				} catch (error) {
 					if (!isOutdated(error)) throw error;
@@ -105,11 +106,12 @@ export class Consumer {
 	}
 
 	async #fetchEnds() {
-		const polled = await this.#connection.request("/poll", { ...namingTopics(this.#topic), max: 1 });
+		const { signal } = this.#options;
+		const polled = await this.#connection.request("/poll", { ...namingTopics(this.#topic), max: 1 }, { signal });
 		/** @type {Map<string, TopicEnd>} */
 		const ends = new Map();
 		for (const topic of topicsIn(this.#topic, polled)) {
-			const end = await fetchEnd(this.#connection, topic);
+			const end = await fetchEnd(this.#connection, topic, signal);
 			if (end) ends.set(topic, end);
 		}
 		return ends;

@@ -1,7 +1,7 @@
 // The ends of topics at one moment, for readers that stop at the present.
 
 import { ID_DIGITS, decodeCursor } from "./cursor.js";
-import { HarkError, NotFoundError, UnavailableError } from "./errors.js";
+import { AuthError, HarkError, NotFoundError, UnavailableError } from "./errors.js";
 import { PAUSE_MS } from "./polling.js";
 import { sleep } from "./signals.js";
 
@@ -9,8 +9,8 @@ import { sleep } from "./signals.js";
 /** @import { Positions } from "./cursor.js" */
 /**
  * A change of mode or partition count gives a topic a new id, and a reader passes through these ids in order.
- * `offsets` has the offset after the last message of each partition that has any.
- * @typedef {{id: string, offsets: [number, number][]}} TopicEnd
+ * `offsets` has the offset after the last message of each partition that has any. `isEmpty` covers the earlier ids too.
+ * @typedef {{id: string, offsets: [number, number][], isEmpty: boolean}} TopicEnd
  */
 /**
  * @typedef {object} PollAnswer
@@ -64,6 +64,7 @@ export async function fetchEnd(connection, topic, signal) {
 			return {
 				id: described.id.slice(0, ID_DIGITS),
 				offsets: filled.map(({ partition, end = 0 }) => [partition, end]),
+				isEmpty: filled.length === 0 && !described.predecessors,
 			};
 		}
 
@@ -78,6 +79,7 @@ export async function fetchEnd(connection, topic, signal) {
 export class ReadGoal {
 	#connection;
 	#signal;
+	#isState;
 	/**
 	 * The topics whose ends have not been reached. An end that is `undefined` has to be fetched.
 	 * @type {Map<string, TopicEnd | undefined>}
@@ -92,8 +94,10 @@ export class ReadGoal {
 	 * @param {Connection} connection
 	 * @param {string[]} topics
 	 * @param {AbortSignal} signal
+	 * @param {boolean} isState True after `"last-per-key"`, whose polls suffice if the user may not describe the topic.
 	 */
-	constructor(connection, topics, signal) {
+	constructor(connection, topics, signal, isState) {
+		this.#isState = isState;
 		this.#connection = connection;
 		this.#signal = signal;
 		this.#ends = new Map(topics.map((it) => [it, undefined]));
@@ -110,7 +114,7 @@ export class ReadGoal {
 		for (const [topic, known] of this.#ends) {
 			// A reader that has left the end's id has passed the end. One that rests may wait for messages that are gone.
 			const isObsolete = !hasAdvanced || (known && !topics.has(known.id) && this.#previousTopics.has(known.id));
-			const end = known && !isObsolete ? known : await fetchEnd(this.#connection, topic, this.#signal);
+			const end = known && !isObsolete ? known : await this.#fetchEnd(topic);
 			const positions = end && topics.get(end.id);
 
 			this.#ends.set(topic, end);
@@ -131,6 +135,14 @@ export class ReadGoal {
 		}
 		return false;
 	}
+
+	/** @param {string} topic */
+	#fetchEnd(topic) {
+		return fetchEnd(this.#connection, topic, this.#signal).catch((error) => {
+			if (!(this.#isState && error instanceof AuthError)) throw error;
+			return undefined;
+		});
+	}
 }
 
 /**
@@ -138,9 +150,10 @@ export class ReadGoal {
  * @param {Connection} connection
  * @param {string} group
  * @param {Map<string, TopicEnd>} ends
+ * @param {AbortSignal} [signal]
  */
-export async function hasFinished(connection, group, ends) {
-	const described = await describe(connection, `/admin/groups/${encodeURIComponent(group)}`);
+export async function hasFinished(connection, group, ends, signal) {
+	const described = await describe(connection, `/admin/groups/${encodeURIComponent(group)}`, signal);
 	if (!described) return ends.size === 0;
 	if (described.lag === 0) return true;
 
@@ -151,9 +164,14 @@ export async function hasFinished(connection, group, ends) {
 		commits.set(`${topic}/${partition}`, Math.max(offset, commits.get(`${topic}/${partition}`) ?? 0));
 	}
 
-	// Without any end, all the lag may be in an earlier id of the topic.
-	const isCommitted = (/** @type {[string, TopicEnd]} */ [topic, { offsets }]) =>
-		offsets.length > 0 && offsets.every(([partition, end]) => (commits.get(`${topic}/${partition}`) ?? 0) >= end);
+	for (const [topic, end] of ends) {
+		// While all messages are in earlier ids of the topic, no commit shows that they are done. A later message does.
+		if (end.offsets.length === 0 && !end.isEmpty) ends.set(topic, (await fetchEnd(connection, topic, signal)) ?? end);
+	}
+
+	const isCommitted = (/** @type {[string, TopicEnd]} */ [topic, { offsets, isEmpty }]) =>
+		isEmpty ||
+		(offsets.length > 0 && offsets.every(([partition, end]) => (commits.get(`${topic}/${partition}`) ?? 0) >= end));
 	return ends.size > 0 && [...ends].every(isCommitted);
 }
 

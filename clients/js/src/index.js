@@ -226,9 +226,13 @@ export class Hark {
 		return Transaction.run(this.#open(), body, options);
 	}
 
-	/** Stops the readers, and flushes the producers. Running handlers can still use the client, but later calls throw. */
+	/**
+	 * Stops the readers, waits for them, and flushes the producers. Running handlers can still use the client, but later calls
+	 * throw. A handler must not await this, because it would wait for itself.
+	 */
 	async close() {
 		this.#lifecycle.close();
+		await this.#lifecycle.untilReadersEnd(this.#connection.retryForMs);
 		await Producer.flushAll(this.#connection);
 	}
 

@@ -1,7 +1,7 @@
 // Whether a client is closed, and what that means while handlers run.
 
 import { clientClosed } from "./errors.js";
-import { childOf, onAbort } from "./signals.js";
+import { TIMER_MAX_MS, childOf, onAbort, sleep } from "./signals.js";
 
 export class Lifecycle {
 	/** Aborted by `close`. It ends consumers and workers. */
@@ -9,6 +9,8 @@ export class Lifecycle {
 	/** Aborted once the last handler has returned after `close`. Until then, any subscription may be part of its work. */
 	#closed = new AbortController();
 	#handlers = 0;
+	/** @type {Set<Promise<void>>} */
+	#readers = new Set();
 
 	get closed() {
 		return this.#closed.signal;
@@ -24,6 +26,16 @@ export class Lifecycle {
 	}
 
 	/**
+	 * Waits for the consumers and workers. The limit ends the wait of a handler for itself.
+	 * @param {number} limitMs
+	 */
+	async untilReadersEnd(limitMs) {
+		const ended = new AbortController();
+		void Promise.allSettled(this.#readers).then(() => ended.abort());
+		await sleep(Math.min(limitMs, TIMER_MAX_MS), ended.signal);
+	}
+
+	/**
 	 * Runs a consumer or worker, with a signal that `close` aborts too.
 	 * @param {AbortSignal | undefined} signal
 	 * @param {(signal: AbortSignal) => Promise<void>} read
@@ -33,9 +45,14 @@ export class Lifecycle {
 		const ended = childOf(signal);
 		const unlisten = onAbort(this.#closing.signal, () => ended.abort());
 
+		const reader = read(ended.signal);
+		this.#readers.add(reader);
 		try {
-			await read(ended.signal);
+			await reader;
+		} catch (error) {
+			if (!ended.signal.aborted || error !== ended.signal.reason) throw error;
 		} finally {
+			this.#readers.delete(reader);
 			unlisten();
 			ended.abort();
 		}

@@ -23,6 +23,7 @@ import { TIMER_MAX_MS, childOf, onAbort, sleep } from "./signals.js";
  * @property {(gap: Gap) => unknown} [onGap] Gets the offsets that were deleted or damaged before they were read.
  * @property {AbortSignal} [signal] Ends the subscription, which throws the signal's reason.
  */
+/** @typedef {{records: import("./message.js").WireRecord[], cursor: string}} Page */
 /** @typedef {Message & {cursor: string}} SubscriptionMessage */
 
 /** The shortest time between two connections, unless the first one delivered something. */
@@ -40,6 +41,11 @@ export class Subscription {
 	#cursor;
 	/** @type {Link | undefined} */
 	#link;
+	/**
+	 * The records of a poll that have not been returned yet, and the position after them.
+	 * @type {Page | undefined}
+	 */
+	#unread;
 
 	/**
 	 * @private
@@ -101,6 +107,7 @@ export class Subscription {
 			for (const record of page.records) messages.push(new Message(this.#topic, record));
 			cursor = page.cursor;
 		}
+		this.#unread = undefined;
 		this.#cursor = cursor;
 		return messages;
 	}
@@ -146,28 +153,38 @@ export class Subscription {
 
 	/** @returns {AsyncGenerator<SubscriptionMessage, void>} */
 	async *#readUpToEnd() {
-		for await (const { records, cursor } of this.#pagesUpToEnd()) {
-			for (const [index, record] of records.entries()) {
+		for await (const page of this.#pagesUpToEnd()) {
+			this.#unread = page;
+			for (let record; (record = page.records.shift());) {
 				this.#ended.signal.throwIfAborted();
 				// A poll has one cursor, which lies after all its records.
-				if (index === records.length - 1) this.#cursor = cursor;
+				if (page.records.length === 0) this.#cursor = page.cursor;
 				yield Object.assign(new Message(this.#topic, record), { cursor: this.#cursor });
 			}
-			this.#cursor = cursor;
+			this.#unread = undefined;
+			this.#cursor = page.cursor;
 		}
 	}
 
-	/** @returns {AsyncGenerator<{records: import("./message.js").WireRecord[], cursor: string}, void>} */
+	/** @returns {AsyncGenerator<Page, void>} */
 	async *#pagesUpToEnd() {
 		const { signal } = this.#ended;
-		const body = { ...this.#filter(), ...namingTopics(this.#topic), cursor: this.#cursor, max: CATCH_UP_RECORDS };
+		const cursor = this.#unread?.cursor ?? this.#cursor;
+		const body = { ...this.#filter(), ...namingTopics(this.#topic), cursor, max: CATCH_UP_RECORDS };
+		if (this.#unread) yield this.#unread;
+
 		/** @type {ReadGoal | undefined} */
 		let goal;
 
 		for (;;) {
 			const page = await this.#connection.request("/poll", body, { signal });
 			for (const gap of page.gaps ?? []) await this.#reportGap(gap);
-			goal ??= new ReadGoal(this.#connection, topicsIn(this.#topic, page), signal);
+			goal ??= new ReadGoal(
+				this.#connection,
+				topicsIn(this.#topic, page),
+				signal,
+				this.#options.start === "last-per-key",
+			);
 			const isLast = await goal.isReached(page);
 
 			yield page;

@@ -82,7 +82,7 @@ export async function work(connection, topic, group, handler, options) {
 			}
 
 			const mayBeEmpty = until === "end" && page?.records.length === 0 && !signal?.aborted;
-			if (mayBeEmpty && (page.awaits_topic || (await hasFinished(connection, group, new Map())))) return;
+			if (mayBeEmpty && (page.awaits_topic || (await hasFinished(connection, group, new Map(), signal)))) return;
 
 			if (running.size >= concurrency) {
 				await new Promise((resolve) => {

@@ -2,7 +2,7 @@
 
 import { BATCH_HEADER_BYTES, RECORD_OVERHEAD_BYTES, encodeBatch, partitionOf } from "./batch.js";
 import { topicPath } from "./connection.js";
-import { ConflictError, hasCode } from "./errors.js";
+import { ConflictError, HarkError, hasCode } from "./errors.js";
 import { sleep } from "./signals.js";
 
 /** @import { EncodedMessage } from "./batch.js" */
@@ -26,7 +26,8 @@ const isOutdated = (error) =>
  * Returns whether an error may be the fault of a single message.
  * @param {unknown} error
  */
-const isRefusal = (error) => hasCode(error, "message_too_large", "body_too_large", "invalid_batch", "invalid_request");
+const isRefusal = (error) =>
+	hasCode(error, "invalid_batch", "invalid_request") || (error instanceof HarkError && error.status === 413);
 
 export class Writer {
 	#connection;

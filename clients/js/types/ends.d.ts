@@ -2,8 +2,8 @@
 /** @import { Positions } from "./cursor.js" */
 /**
  * A change of mode or partition count gives a topic a new id, and a reader passes through these ids in order.
- * `offsets` has the offset after the last message of each partition that has any.
- * @typedef {{id: string, offsets: [number, number][]}} TopicEnd
+ * `offsets` has the offset after the last message of each partition that has any. `isEmpty` covers the earlier ids too.
+ * @typedef {{id: string, offsets: [number, number][], isEmpty: boolean}} TopicEnd
  */
 /**
  * @typedef {object} PollAnswer
@@ -33,8 +33,9 @@ export function fetchEnd(connection: Connection, topic: string, signal?: AbortSi
  * @param {Connection} connection
  * @param {string} group
  * @param {Map<string, TopicEnd>} ends
+ * @param {AbortSignal} [signal]
  */
-export function hasFinished(connection: Connection, group: string, ends: Map<string, TopicEnd>): Promise<boolean>;
+export function hasFinished(connection: Connection, group: string, ends: Map<string, TopicEnd>, signal?: AbortSignal): Promise<boolean>;
 export function namingTopics(topic: string): {
     topic: string;
     topic_ids: true | undefined;
@@ -46,8 +47,9 @@ export class ReadGoal {
      * @param {Connection} connection
      * @param {string[]} topics
      * @param {AbortSignal} signal
+     * @param {boolean} isState True after `"last-per-key"`, whose polls suffice if the user may not describe the topic.
      */
-    constructor(connection: Connection, topics: string[], signal: AbortSignal);
+    constructor(connection: Connection, topics: string[], signal: AbortSignal, isState: boolean);
     /**
      * Examines the next response. Pauses if it has not advanced, and throws if that lasts.
      * @param {PollAnswer} answer
@@ -57,11 +59,12 @@ export class ReadGoal {
 }
 /**
  * A change of mode or partition count gives a topic a new id, and a reader passes through these ids in order.
- * `offsets` has the offset after the last message of each partition that has any.
+ * `offsets` has the offset after the last message of each partition that has any. `isEmpty` covers the earlier ids too.
  */
 export type TopicEnd = {
     id: string;
     offsets: [number, number][];
+    isEmpty: boolean;
 };
 export type PollAnswer = {
     cursor: string;

@@ -134,7 +134,10 @@ export class Hark {
         id?: string;
         signal?: AbortSignal;
     }): Promise<Receipt[]>;
-    /** Stops the readers, and flushes the producers. Running handlers can still use the client, but later calls throw. */
+    /**
+     * Stops the readers, waits for them, and flushes the producers. Running handlers can still use the client, but later calls
+     * throw. A handler must not await this, because it would wait for itself.
+     */
     close(): Promise<void>;
     #private;
 }

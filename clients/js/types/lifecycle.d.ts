@@ -3,6 +3,11 @@ export class Lifecycle {
     checkOpen(): void;
     close(): void;
     /**
+     * Waits for the consumers and workers. The limit ends the wait of a handler for itself.
+     * @param {number} limitMs
+     */
+    untilReadersEnd(limitMs: number): Promise<void>;
+    /**
      * Runs a consumer or worker, with a signal that `close` aborts too.
      * @param {AbortSignal | undefined} signal
      * @param {(signal: AbortSignal) => Promise<void>} read

@@ -67,6 +67,10 @@ export type SubscribeOptions = {
      */
     signal?: AbortSignal | undefined;
 };
+export type Page = {
+    records: import("./message.js").WireRecord[];
+    cursor: string;
+};
 export type SubscriptionMessage = Message & {
     cursor: string;
 };

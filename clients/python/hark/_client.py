@@ -1,11 +1,12 @@
 """The two clients. `AsyncHark` defines and describes the methods, and `Hark` runs the same coroutines without an event loop."""
 
 import functools
+import time
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Concatenate, Literal, ParamSpec, TypeVar
 
 from . import _replies as replies
-from ._errors import HarkError, InvalidError
+from ._errors import HarkError, InvalidError, is_interruption
 from ._groups import Member
 from ._handlers import Intake
 from ._keys import last, publish_if
@@ -75,17 +76,13 @@ class Client:
     def _intake(self, stop: StopEvent | None, until: Until, on_gap: Callable[[Gap], object] | None) -> Intake:
         return Intake(self._transport, self._lifecycle, self._lifecycle.intake_end(stop), stops_at_end(until), on_gap)
 
-    def _reopen(self) -> None:
-        if self._lifecycle.is_closed:
-            self._lifecycle.is_closed = False
-            self._lifecycle.is_stopping = False
-
     async def _close(self, cause: BaseException | None) -> None:
         self.stop()
         self._lifecycle.is_closed = True
 
         failures = []
         try:
+            await self._wait_for_readers(self._transport.timeout if is_interruption(cause) else self._transport.retry_for)
             for outbox in outboxes():
                 try:
                     if outbox.transport is self._transport:
@@ -96,6 +93,11 @@ class Client:
             await self._transport.runtime.close()
         if failures:
             raise failures[0]
+
+    async def _wait_for_readers(self, seconds: float) -> None:
+        deadline = time.monotonic() + seconds
+        while self._lifecycle.can_wait_for_readers(self._transport.runtime) and time.monotonic() < deadline:
+            await self._transport.sleep(0.02)
 
 
 class AsyncHark(Client):
@@ -193,7 +195,7 @@ class AsyncHark(Client):
         self._lifecycle.check_open()
         position = {"from": str(start)} if cursor is None else {"cursor": cursor}
         filters = key_fields("key", key) | key_fields("key_prefix", key_prefix)
-        options = SubscriptionOptions(position, filters, self._lifecycle.ends_subscriptions, timeout, until, on_gap)
+        options = SubscriptionOptions(position, filters, self._lifecycle.subscription_end(), timeout, until, on_gap)
         return AsyncSubscription(self._transport, topics, options)
 
     async def last(self: Client, topic: str, *, key: Key = None, require_current: bool = False) -> Message | None:
@@ -300,11 +302,11 @@ class AsyncHark(Client):
         await Worker(self._intake(stop, None, None), options, reply).run()
 
     async def close(self: Client) -> None:
-        """Stops the readers, flushes the producers, and closes the connections. Later calls raise an error."""
+        """Stops the readers and waits for them, flushes the producers, and closes the connections. Later calls raise an error."""
         await self._close(None)
 
     async def __aenter__(self) -> "AsyncHark":  # noqa: PYI034 - Self needs Python 3.11
-        self._reopen()
+        self._lifecycle.reopen()
         return self
 
     async def __aexit__(self, kind: object, cause: BaseException | None, traceback: object) -> None:
@@ -345,7 +347,7 @@ class Hark(Client):
         return Transaction(self._transport, self._serializer, id)
 
     def __enter__(self) -> "Hark":  # noqa: PYI034 - Self needs Python 3.11
-        self._reopen()
+        self._lifecycle.reopen()
         return self
 
     def __exit__(self, kind: object, cause: BaseException | None, traceback: object) -> None:

@@ -3,7 +3,7 @@
 import time
 from dataclasses import dataclass
 
-from ._errors import NotFoundError, UnavailableError
+from ._errors import AuthError, NotFoundError, UnavailableError
 from ._formats import Cursor
 from ._http import Condition
 from ._runtime import log
@@ -19,6 +19,8 @@ class TopicEnd:
     id: str
     # The offset after the last message of each partition that has any.
     offsets: dict[int, int]
+    # Whether the topic's earlier ids have no message either.
+    is_empty: bool
 
 
 async def fetch_end(transport: Transport, topic: str, unless: Condition) -> TopicEnd | None:
@@ -41,14 +43,17 @@ async def fetch_end(transport: Transport, topic: str, unless: Condition) -> Topi
 
     if unavailable := described.get("unavailable"):
         log.warning("the end of %s may be outdated: %s", topic, unavailable[0]["reason"])
-    return TopicEnd(described["id"], {it["partition"]: it["end"] for it in partitions if it["start"] < it["end"]})
+    offsets = {it["partition"]: it["end"] for it in partitions if it["start"] < it["end"]}
+    return TopicEnd(described["id"], offsets, not (offsets or described.get("predecessors")))
 
 
 class ReadGoal:
     """Decides whether the polls of a reader without a group have reached the ends."""
 
-    def __init__(self, transport: Transport, topics: list[str], unless: Condition) -> None:
+    def __init__(self, transport: Transport, topics: list[str], unless: Condition, *, is_state: bool = False) -> None:
+        """With `is_state`, the reader began with "last-per-key", whose polls suffice if the user may not describe the topic."""
         self._transport = transport
+        self._is_state = is_state
         self._unless = unless
         # The topics whose ends have not been reached. None stands for an end that has to be fetched.
         self._ends: dict[str, TopicEnd | None] = dict.fromkeys(topics)
@@ -80,7 +85,12 @@ class ReadGoal:
         return False
 
     async def _check(self, topic: str, known: TopicEnd | None, cursor: Cursor) -> None:
-        end = known or await fetch_end(self._transport, topic, self._unless)
+        try:
+            end = known or await fetch_end(self._transport, topic, self._unless)
+        except AuthError:
+            if not self._is_state:
+                raise
+            end = None
         positions = cursor.positions_in(end.id) if end else None
 
         if end is None or (positions is not None and all(positions.get(it, 0) >= at for it, at in end.offsets.items())):
@@ -112,7 +122,11 @@ async def has_finished(transport: Transport, group: str, ends: dict[str, TopicEn
         place = (it["topic"], it["partition"])
         commits[place] = max(it["offset"], commits.get(place, 0))
 
-    # Without any end, all the lag may be in an earlier id of the topic.
+    for topic, end in ends.items():
+        # While all messages are in earlier ids of the topic, no commit shows that they are done. A later message does.
+        if not (end.offsets or end.is_empty):
+            ends[topic] = await fetch_end(transport, topic, unless) or end
+
     wanted = [(topic, partition, offset) for topic, end in ends.items() for partition, offset in end.offsets.items()]
-    are_comparable = bool(ends) and all(end.offsets for end in ends.values())
+    are_comparable = bool(ends) and all(end.offsets or end.is_empty for end in ends.values())
     return are_comparable and all(commits.get((topic, partition), 0) >= offset for topic, partition, offset in wanted)

@@ -4,6 +4,9 @@
 class HarkError(Exception):
     """A failed operation. `code` is stable, and the message is for people."""
 
+    # The HTTP status, if there was a response.
+    status: int | None = None
+
     def __init__(self, code: str, message: str) -> None:
         super().__init__(f"{code}: {message}")
         self.code = code
@@ -47,3 +50,8 @@ def error_class(status: int) -> type[HarkError]:
     if status in (409, 412):
         return ConflictError
     return {401: AuthError, 403: AuthError, 404: NotFoundError}.get(status, InvalidError)
+
+
+def is_interruption(cause: BaseException | None) -> bool:
+    """Returns whether a block has ended with Ctrl-C or a cancellation, after which nobody wants to wait long."""
+    return cause is not None and not isinstance(cause, Exception | SystemExit)

@@ -43,7 +43,7 @@ class Member:
         self._page_records = batch_size or 1
         process = self._process_each if batch_size is None else self._process_batch
 
-        with suppress(Interrupted):
+        with suppress(Interrupted), self._intake.lifecycle.reading(self._transport.runtime):
             ends = await self._begin()
             try:
                 while (answer := await self._poll()) and not await self._has_finished(ends, answer):
@@ -52,7 +52,7 @@ class Member:
                     if not answer["records"]:
                         continue
                     async with Heartbeats(self._transport.runtime, self._interval, partial(self._beat, self._page)):
-                        with self._intake.lifecycle.handling():
+                        with self._intake.lifecycle.handling(self._transport.runtime):
                             await self._guard(self._page, process(handler, self._page, answer["records"]))
             finally:
                 await self._leave()

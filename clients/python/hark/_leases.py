@@ -40,34 +40,41 @@ class Leases:
         lease.fields = fields
         lease.is_answering = True
 
-    async def answer(self, job: Job, retry_for: float | None = None) -> bool:
-        """Sends the job's answer, and returns whether a node responded. If this is interrupted, the answer stays pending."""
-        lease = self._held[job]
-        lease.is_answering = True
-        try:
-            if not job._is_acknowledged:
-                await self._transport.call(self._request(lease.path, [job], lease.fields), retry_for)
-        except HarkError as error:
-            await self.end(job, {"code": error.code, "message": error.message})
-            return not isinstance(error, UnavailableError)
+    def is_undecided(self, job: Job) -> bool:
+        lease = self._held.get(job)
+        return lease is not None and not lease.is_answering
 
-        await self.end(job, None)
-        return True
+    async def answer(self, jobs: Sequence[Job], retry_for: float | None = None) -> bool:
+        """Sends the answer that these jobs share, and returns whether a node responded. If interrupted, it stays pending."""
+        results: list[Json] = [{}] * len(jobs)
+        is_delivered = True
+        try:
+            if not all(it._is_acknowledged for it in jobs):
+                lease = self._held[jobs[0]]
+                lease.is_answering = True
+                results = (await self._transport.call(self._request(lease.path, jobs, lease.fields), retry_for))["results"]
+        except HarkError as error:
+            results = [{"error": {"code": error.code, "message": error.message}}] * len(jobs)
+            is_delivered = not isinstance(error, UnavailableError)
+
+        await self.end_all(jobs, results)
+        return is_delivered
 
     async def answer_all(self) -> None:
         for job in list(self._held):
-            if not await self.answer(job, self._transport.timeout):
+            if not await self.answer([job], self._transport.timeout):
                 return
 
-    async def end(self, job: Job, error: Json | None) -> None:
-        """Forgets a job whose answer has been sent."""
-        del self._held[job]
-        if error and error["code"] == "lease_lost":
-            await self._report_lost(job)
-        elif error:
-            log.warning(
-                "%s/%d@%d may run again, because its answer failed: %s", job.topic, job.partition, job.offset, error["message"]
-            )
+    async def end_all(self, jobs: Sequence[Job], results: Sequence[Json]) -> None:
+        """Forgets jobs whose answers have been sent."""
+        for job, result in zip(jobs, results, strict=True):
+            del self._held[job]
+            error = result.get("error")
+            if error and error["code"] == "lease_lost":
+                await self._report_lost(job)
+            elif error:
+                place = f"{job.topic}/{job.partition}@{job.offset}"
+                log.warning("%s may run again, because its answer failed: %s", place, error["message"])
 
     async def renew(self, has_ended: Condition) -> None:
         """Extends the leases that have used a quarter of their time."""

@@ -1,14 +1,13 @@
 """The messages that a producer has accepted in one process, until each is stored or reported as lost."""
 
 import asyncio
-import atexit
 import math
 import os
 import threading
 import time
 from weakref import WeakValueDictionary
 
-from ._errors import HarkError, UnavailableError
+from ._errors import HarkError, UnavailableError, is_interruption
 from ._runtime import Event, Task, log
 from ._transport import Transport, time_limit
 from ._writer import Record, Writer
@@ -90,9 +89,8 @@ class Outbox:
 
     async def finish(self, cause: BaseException | None) -> None:
         """Flushes. If a block raised `cause`, a flush error does not replace it. After an interruption, the wait is limited."""
-        is_interrupted = cause is not None and not isinstance(cause, Exception | SystemExit)
         try:
-            await self.flush(self.transport.timeout if is_interrupted else math.inf)
+            await self.flush(self.transport.timeout if is_interruption(cause) else math.inf)
         except Exception:
             if cause is None:
                 raise
@@ -109,10 +107,13 @@ class Outbox:
         if count:
             log.error("%d messages for %s were not sent, because their producer was interrupted", count, self._topic)
 
+    @property
+    def unsettled(self) -> int:
+        return self._accepted - self._settled
+
     def report_unsettled(self) -> None:
-        if self.process == os.getpid() and self._settled < self._accepted:
-            count = self._accepted - self._settled
-            log.error("%d messages for %s are unconfirmed at the exit; flush their producer earlier", count, self._topic)
+        if self.process == os.getpid() and self.unsettled > 0:
+            log.error("%d messages for %s are unconfirmed at the exit; flush their producer earlier", self.unsettled, self._topic)
             self._settled = self._accepted
 
     async def _until_settled(self, count: int, deadline: float) -> None:
@@ -136,11 +137,18 @@ class Outbox:
             self._sender_scope = scope
 
         try:
-            self._sender = self._runtime.Task(self._send_until_empty(scope), delays_exit=True)
+            sender = self._runtime.Task(self._send_until_empty(scope), delays_exit=True)
         except RuntimeError:
             # No thread could be started, so let the next call try again.
             self._sender_scope = None
             raise
+        self._sender = sender
+        sender.if_cancelled(lambda: self._replace_sender(sender, scope))
+
+    def _replace_sender(self, cancelled: Task, scope: object) -> None:
+        if self._sender is cancelled and self._sender_scope is scope:
+            self._sender_scope = None
+            self._start_sender()
 
     async def _send_until_empty(self, scope: object) -> None:
         try:
@@ -203,10 +211,3 @@ class Outbox:
 def outboxes() -> list[Outbox]:
     """Returns those of this process, also if the application has dropped their producers."""
     return [it for reference in _outboxes.valuerefs() if (it := reference()) and it.process == os.getpid()]
-
-
-@atexit.register
-def _report_at_exit() -> None:
-    """Covers an event loop that was left without cancelling its tasks."""
-    for it in outboxes():
-        it.report_unsettled()

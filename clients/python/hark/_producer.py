@@ -5,6 +5,7 @@ import sys
 
 from . import _formats as formats
 from ._errors import InvalidError
+from ._exits import delay_termination
 from ._lifecycle import Lifecycle
 from ._outbox import Outbox
 from ._runtime import run
@@ -82,7 +83,11 @@ class AsyncProducer:
 
     def _outbox(self) -> Outbox:
         process = os.getpid()
-        return self._outboxes.get(process) or self._outboxes.setdefault(process, Outbox(self._transport, self._topic))
+        if known := self._outboxes.get(process):
+            return known
+
+        delay_termination()
+        return self._outboxes.setdefault(process, Outbox(self._transport, self._topic))
 
 
 def _encoded(headers: Headers) -> list[tuple[bytes, bytes | None]]:

@@ -1,5 +1,6 @@
 """A worker of a queue."""
 
+import asyncio
 import traceback
 from collections import deque
 from collections.abc import Awaitable, Callable
@@ -52,6 +53,10 @@ class Worker:
         self._is_waiting = False
 
     async def run(self) -> None:
+        with self._intake.lifecycle.reading(self._runtime):
+            await self._run()
+
+    async def _run(self) -> None:
         async with Heartbeats(self._runtime, CHECK_INTERVAL, self._leases.renew):
             try:
                 with suppress(Interrupted):
@@ -112,18 +117,17 @@ class Worker:
         request.timeout = self._leases.timeout_for(finished)
         answer = await self._transport.follow(request, self._intake.is_stopped)
 
-        for index, job in enumerate(finished):
-            if answer:
-                await self._leases.end(job, answer["results"][index].get("error"))
-            else:
-                await self._leases.answer(job)
+        if answer:
+            await self._leases.end_all(finished, answer["results"])
+        else:
+            self._unacknowledged += finished
         return answer
 
     async def _acknowledge_separately(self) -> None:
         """Sends the pending acks. Until the next take has ended, the running jobs send their own."""
         self._is_waiting = True
-        for job in self._pop_finished():
-            await self._leases.answer(job)
+        while finished := self._pop_finished():
+            await self._leases.answer(finished)
 
     def _pop_finished(self) -> list[Job]:
         """Several threads may call this at once, and each job goes to one of them."""
@@ -142,11 +146,18 @@ class Worker:
         while self._running:
             self._has_room = self._runtime.Event()
             while self._ended:
-                await self._running.pop(self._ended.pop()).join()
+                await self._collect(self._ended.pop())
 
             if len(self._running) < limit:
                 return
             await self._has_room.wait(None)
+
+    async def _collect(self, job: Job) -> None:
+        await self._running.pop(job).join()
+        if self._leases.is_undecided(job):
+            log.warning("attempt %d of %s/%d@%d was cancelled", job.attempt, job.topic, job.partition, job.offset)
+            self._leases.decide(job, "/nack", {"reason": "the handler's task was cancelled"})
+            await self._leases.answer([job])
 
     async def _process_in_task(self, job: Job) -> None:
         try:
@@ -158,26 +169,30 @@ class Worker:
     async def _process(self, job: Job) -> None:
         is_done = await self._handle(job)
         if not is_done or job._is_acknowledged:
-            await self._leases.answer(job)
+            await self._leases.answer([job])
             return
 
         self._unacknowledged.append(job)
         if self._is_waiting:
-            for it in self._pop_finished():
-                await self._leases.answer(it)
+            await self._leases.answer(self._pop_finished())
 
     async def _handle(self, job: Job) -> bool:
         """Runs the handler, and decides the job's answer. Returns whether that is an ack."""
         try:
-            with self._intake.lifecycle.handling(), handler_span(job.topic, self._options.queue, [job.headers]):
+            with self._intake.lifecycle.handling(self._runtime), handler_span(job.topic, self._options.queue, [job.headers]):
                 await self._handler(job)
         except Reject as error:
             self._leases.decide(job, "/reject", {"reason": _end_of(str(error))})
             return False
-        except Exception:  # noqa: BLE001 - the queue retries the job
+        except (KeyboardInterrupt, SystemExit, GeneratorExit, asyncio.CancelledError):
+            raise
+        except BaseException as error:
             log.warning("attempt %d of %s/%d@%d failed", job.attempt, job.topic, job.partition, job.offset, exc_info=True)
             reason = _end_of(traceback.format_exc().rstrip())
             self._leases.decide(job, "/nack", {"reason": reason, "delay_ms": milliseconds(self._options.retry_delay)})
+            # An exception such as `gevent.Timeout` uses an attempt too, but ends the worker.
+            if not isinstance(error, Exception):
+                raise
             return False
 
         self._leases.decide(job, "/ack", {})

@@ -116,7 +116,8 @@ class AsyncSubscription:
         page = None
 
         try:
-            goal = ReadGoal(self._transport, await self._current_names(), self._has_ended)
+            is_state = self._start.get("from") == "last-per-key"
+            goal = ReadGoal(self._transport, await self._current_names(), self._has_ended, is_state=is_state)
             while not await goal.is_reached(answer):
                 previous = answer["cursor"]
                 answer = await self._catch_up(previous)

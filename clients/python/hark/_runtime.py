@@ -62,6 +62,9 @@ class BlockingRuntime:
         def cancel(self) -> None:
             """Does nothing, because a thread cannot be cancelled."""
 
+        def if_cancelled(self, callback: Callable[[], None]) -> None:
+            """Does nothing, like `cancel`."""
+
         async def join(self) -> None:
             if not self._is_inline:
                 self._thread.join()
@@ -76,6 +79,9 @@ class BlockingRuntime:
     def scope(self) -> object:
         """Identifies the place within this process in which a task that starts now keeps running."""
         return self
+
+    def current_task(self) -> object:
+        return threading.get_ident()
 
     async def pool(self) -> Pool:
         # A forked process must not use its parent's connections.
@@ -127,6 +133,10 @@ class AsyncRuntime:
             self._task = asyncio.create_task(work)
             self.cancel = self._task.cancel
 
+        def if_cancelled(self, callback: Callable[[], None]) -> None:
+            """Calls back after a cancellation, also if that came before the task's first step."""
+            self._task.add_done_callback(lambda task: callback() if task.cancelled() else None)
+
         async def join(self) -> None:
             if not self._task.done():
                 await asyncio.wait([self._task])
@@ -141,6 +151,9 @@ class AsyncRuntime:
 
     def scope(self) -> object:
         return asyncio.get_running_loop()
+
+    def current_task(self) -> object:
+        return asyncio.current_task()
 
     async def pool(self) -> Pool:
         loop = asyncio.get_running_loop()

@@ -158,7 +158,7 @@ class Transport:
                 raise AuthError("untrusted_certificate", f"{server}: {error}; check the address and the option `ca`") from None
             except OSError as error:
                 request.is_uncertain |= not isinstance(error, ConnectError)
-                raise await self._note_unreachable(server, error) from None
+                raise await self._note_unreachable(server, str(error) or type(error).__name__) from None
 
             if response.status != 401 or renewals == RENEWALS_MAX:
                 break
@@ -167,12 +167,14 @@ class Transport:
             if authorization == refused:
                 break
 
-        if self._unreachable and response.status not in (502, 504):
+        if response.status in (502, 504):
+            await self._note_unreachable(server, f"its proxy sent status {response.status}")
+        elif self._unreachable:
             await self._note_response()
         return response
 
-    async def _note_unreachable(self, server: Server, error: OSError) -> UnavailableError:
-        failure = UnavailableError("unreachable", f"{server}: {str(error) or type(error).__name__}")
+    async def _note_unreachable(self, server: Server, cause: str) -> UnavailableError:
+        failure = UnavailableError("unreachable", f"{server}: {cause}")
         self._avoided_until[server] = time.monotonic() + AVOIDANCE
         self._unreachable.add(server)
 
@@ -203,7 +205,10 @@ class Transport:
             is_node_absent = self._has_response and (status < 400 or status == 404)
             if is_node_absent:
                 status = 503
-        raise error_class(status)(code, message)
+
+        error = error_class(status)(code, message)
+        error.status = response.status
+        raise error
 
 
 @contextmanager

@@ -13,8 +13,8 @@ from ._transport import BYTES, Json, Request, Transport, deadline_in, path_of
 BATCH_BYTES = 256 << 10
 # After these errors a batch is not stored, and a new producer id can send it.
 OUTDATED = ("topic_changed", "topic_replaced", "out_of_order_sequence", "producer_fenced")
-# These errors may be the fault of a single record.
-REFUSALS = ("message_too_large", "invalid_batch", "invalid_request")
+# These errors may be the fault of a single record, as may status 413 from a node or a proxy.
+REFUSALS = ("invalid_batch", "invalid_request")
 
 # A record's key, and its encoded fields.
 Record = tuple[bytes | None, bytes]
@@ -88,7 +88,7 @@ class Writer:
         try:
             receipt = await self._send(request, producer)
         except InvalidError as error:
-            if error.code not in REFUSALS:
+            if error.code not in REFUSALS and error.status != 413:
                 raise
             self._split_first(error)
             if request.is_uncertain:

@@ -21,6 +21,9 @@ if __name__ == "__main__":
         pool.map(send, ["pool 0", "pool 1", "pool 2"], chunksize=1)
         pool.close()
         pool.join()
+    # The end of this block terminates the worker.
+    with context.Pool(1) as pool:
+        pool.map(send, ["terminated"])
 
     atexit.register(send, "at exit")
     send("after")

@@ -59,7 +59,7 @@ def every_process_flushes_at_its_exit(scene: Scene) -> None:
     for method in "fork", "spawn":
         topic = scene.topic()
         start(scene, topic, [sys.executable, "exits.py", method]).ends(1)
-        scene.expect_stored(topic, ["before", "pool 0", "pool 1", "pool 2", "after", "at exit"])
+        scene.expect_stored(topic, ["before", "pool 0", "pool 1", "pool 2", "terminated", "after", "at exit"])
 
 
 @scenario(drivers=["python"])

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 pub use self::sender::{Acks, BatchSender, DeliveryError, Notice, Retry};
-use self::task::{QueuedMessage, Reply};
+use self::task::{QueuedMessage, Reply, WatchedTask};
 use crate::batcher::Batcher;
 use crate::error::topic_name;
 use crate::{Client, Error, Message, Receipt};
@@ -48,7 +48,7 @@ pub struct ProducerBuilder {
 /// them overtakes the failed batch. The producer remains usable.
 ///
 /// Queued messages are still sent after the producer is dropped, but only while the runtime runs: call
-/// [`flush`](Self::flush) before the program exits.
+/// [`flush`](Self::flush) before the program exits. Otherwise the loss is reported on standard error.
 #[derive(Debug, Clone)]
 pub struct Producer {
     queue: mpsc::UnboundedSender<QueuedMessage>,
@@ -121,12 +121,19 @@ impl ProducerBuilder {
         // instead of failing fast.
         self.retry.is_explicit = true;
         let (queue, queued) = mpsc::unbounded_channel();
-        tasks::spawn(task::run(self, parts, queued));
-        Ok(Producer {
+        let producer = Producer {
             queue,
             buffer: Arc::new(Semaphore::new(BUFFER_BYTES as usize)),
             first_error: Arc::default(),
-        })
+        };
+
+        tasks::spawn(WatchedTask {
+            topic: self.topic.clone(),
+            buffer: Arc::clone(&producer.buffer),
+            first_error: Arc::clone(&producer.first_error),
+            task: Box::pin(task::run(self, parts, queued)),
+        });
+        Ok(producer)
     }
 
     /// Obtains a producer id like [`connect`](Self::connect), but leaves batching and sending to the caller.

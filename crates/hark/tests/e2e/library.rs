@@ -9,11 +9,12 @@ mod transactions;
 use std::time::Duration;
 
 use hark_client::{
-    Client, ConsumerBuilder, ErrorCode, GroupConsumer, Message, NewTopic, Producer,
+    Client, ConsumerBuilder, Error, ErrorCode, GroupConsumer, Message, NewTopic, Producer,
     ReceivedMessage, Request, Start, TopicUpdate,
 };
 use sorted::SortedSet;
 use tempfile::TempDir;
+use tokio::runtime::Builder;
 use tokio::time::{sleep, timeout};
 
 use crate::DEADLINE;
@@ -92,6 +93,19 @@ async fn messages_with_ids_keep_their_order_and_a_reused_id_fails_alone() {
     }
     let reused = Err(Some(ErrorCode::IdReused));
     assert_eq!(outcomes, [Ok(0), Ok(1), reused, Ok(2), Ok(1), Ok(3)]);
+}
+
+#[test]
+fn messages_that_end_with_their_runtime_fail_the_next_flush() {
+    let runtime = || Builder::new_current_thread().enable_all().build().unwrap();
+    let (_dir, _node, producer) = runtime().block_on(async {
+        let (dir, node, client) = start().await;
+        let producer = create(&client, 1).await;
+        producer.enqueue("lost").await;
+        (dir, node, producer)
+    });
+    let flushed = runtime().block_on(producer.flush());
+    assert!(matches!(flushed, Err(Error::Stopped)), "{flushed:?}");
 }
 
 #[tokio::test]

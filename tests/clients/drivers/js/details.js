@@ -194,12 +194,12 @@ describe("the JavaScript client", { concurrency: true }, () => {
 		const waiting = (await client.subscribe(`${topic}.quiet`)).next();
 
 		/** @type {string[]} */
-		const read = [];
+		const texts = [];
 		await client.work(topic, topic, async () => {
-			await client.close();
-			for await (const it of await client.subscribe(topic, { start: "earliest", until: "end" })) read.push(it.text);
+			void client.close();
+			for await (const it of await client.subscribe(topic, { start: "earliest", until: "end" })) texts.push(it.text);
 		});
-		assert.deepEqual([read, (await waiting).done], [["job"], true]);
+		assert.deepEqual([texts, (await waiting).done], [["job"], true]);
 		await assert.rejects(client.publish(topic, "late"), { code: "client_closed" });
 	});
 

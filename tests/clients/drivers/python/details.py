@@ -197,6 +197,47 @@ async def concurrent_publishes_get_their_own_outcomes() -> None:
     assert values == [n for n in range(600) if n != 300] and len(stored) == 599, values
 
 
+async def cancelled_tasks_lose_nothing() -> None:
+    async def handle(job: Job) -> None:
+        attempts.append(job.attempt)
+        if job.attempt == 1 and (task := asyncio.current_task()):
+            task.cancel()
+            await asyncio.sleep(60)
+
+    name = f"{topic}.tasks"
+    attempts: list[int] = []
+    async with AsyncHark(address) as hark:
+        async with hark.producer(name) as producer:
+            await producer.send("job")
+            for sender in asyncio.all_tasks() - {asyncio.current_task()}:
+                sender.cancel()
+        await hark.work(name, name, handle, concurrency=2, lease=600, until="end")
+    assert attempts == [1, 2], attempts
+
+
+def an_empty_topic_does_not_hide_the_end(hark: Hark) -> None:
+    busy = f"{topic}.busy"
+    hark.create_topic(f"{busy}.empty")
+    hark.publish(busy, "again")
+    hark.consume(f"{busy}*", busy, lambda message: hark.publish(busy, message.text), until="end")
+
+
+def closing_waits_for_a_running_job() -> None:
+    def handle(job: Job) -> None:
+        started.set()
+        time.sleep(0.5)
+        finished.append(job.text)
+
+    name = f"{topic}.running"
+    started = threading.Event()
+    finished: list[str] = []
+    with Hark(address) as hark:
+        hark.publish(name, "job")
+        threading.Thread(target=hark.work, args=[name, name, handle], daemon=True).start()
+        assert started.wait(60)
+    assert finished == ["job"]
+
+
 def a_fork_is_another_producer(hark: Hark) -> None:
     messages = hark.subscribe(topic, timeout=60)
     if child := os.fork():
@@ -270,9 +311,12 @@ with Hark(address, ca=ca) as client:
     common_types_are_serialized(client)
     one_reader_stops_alone(client)
     a_lost_lease_is_reported(client)
+    an_empty_topic_does_not_hide_the_end(client)
 the_checksum_is_right_at_every_size()
 a_handler_keeps_a_closed_client()
 a_failed_producer_recovers()
+closing_waits_for_a_running_job()
+asyncio.run(cancelled_tasks_lose_nothing())
 asyncio.run(concurrent_publishes_get_their_own_outcomes())
 rare_cursors_are_decoded()
 the_tail_of_a_cursor_is_opaque()

@@ -1,15 +1,18 @@
 //! The background task of a [`Producer`](super::Producer).
 
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
+use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use http_api::BatchReceipt;
 use model::{Record, Timestamp};
 use parking_lot::Mutex;
 use sorted::SortedMap;
-use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 
-use super::{BatchSender, DeliveryError, ProducerBuilder};
+use super::{BUFFER_BYTES, BatchSender, DeliveryError, ProducerBuilder};
 use crate::batcher::{Batcher, ClosedBatch};
 use crate::{Error, ErrorCode, Receipt};
 
@@ -30,6 +33,39 @@ pub(super) struct Reply {
     /// The message's share of the buffer. It is released only after the result has been sent, because `flush` takes an
     /// entirely free buffer to mean that all results are known.
     pub _permit: Option<OwnedSemaphorePermit>,
+}
+
+/// The task with the state that it needs to report a loss, if the runtime shuts down while messages are unacknowledged.
+pub(super) struct WatchedTask {
+    pub topic: String,
+    pub buffer: Arc<Semaphore>,
+    pub first_error: Arc<Mutex<Option<Error>>>,
+    pub task: BoxFuture<'static, ()>,
+}
+
+impl Future for WatchedTask {
+    type Output = ();
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
+        self.task.as_mut().poll(context)
+    }
+}
+
+impl Drop for WatchedTask {
+    #[expect(
+        clippy::print_stderr,
+        reason = "the program is exiting, and may have no call left that could fail"
+    )]
+    fn drop(&mut self) {
+        // This runs before the task's messages are dropped, which frees their shares of the buffer.
+        if self.buffer.available_permits() < BUFFER_BYTES as usize {
+            self.first_error.lock().get_or_insert(Error::Stopped);
+            eprintln!(
+                "hark: messages for '{}' are unconfirmed, because the runtime has shut down; flush their producer earlier",
+                self.topic
+            );
+        }
+    }
 }
 
 /// The unacknowledged messages of one producer id.
