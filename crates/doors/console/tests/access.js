@@ -154,7 +154,7 @@ scenario(
 		await page.goto("/ui/#/groups/watched/failed");
 		await sees(page, "You may not read these messages");
 		for (const name of ["Pause", "Purge"]) assert(await page.getByRole("button", { name }).isDisabled());
-		assert.match(`${await page.getByRole("button", { name: "Redrive" }).getAttribute("title")}`, /"alter"/);
+		assert.match(`${await page.getByRole("button", { name: "Redrive all" }).getAttribute("title")}`, /"alter"/);
 		await page.goto("/ui/#/topics/listed/scheduled");
 		await sees(page, "You may not read these messages");
 		await follow(page, "Cluster");

@@ -242,11 +242,11 @@ scenario("a queue is created, shows its leases and failures, and redrives and di
 	await page.getByRole("button", { name: "0:52" }).press("Enter");
 	await sees(page.getByRole("dialog"), "job 52");
 	await page.keyboard.press("Escape");
-	await press(page, "Redrive");
+	await press(page, "Redrive all");
 	await fill(page, { "Number of messages": "2" });
 	await press(page, "Redrive messages");
 	await sees(page, "Redrove 2 messages; 50 still failed");
-	await press(page, "Discard");
+	await press(page, "Discard all");
 	await fill(page, { "Type the name to confirm": name });
 	await press(page, "Discard messages");
 	await sees(page, "No failed messages");

@@ -92,8 +92,8 @@ export function failedActions(group, { failed }) {
 	const askToDiscard = () => openDialog(["Discard the failed messages of ", plain(name)], discarding(name, failed));
 	return box(
 		"buttons",
-		h(Button, { kind: "primary", symbol: "redo", denied, onClick: askToRedrive }, "Redrive"),
-		h(Button, { kind: "danger", denied, onClick: askToDiscard }, "Discard"),
+		h(Button, { kind: "primary", symbol: "redo", denied, onClick: askToRedrive }, "Redrive all"),
+		h(Button, { kind: "danger", denied, onClick: askToDiscard }, "Discard all"),
 	);
 }
 
