@@ -1,7 +1,7 @@
 # The image of a Hark node: the program and the libraries that it needs, without a shell.
 #     docker build -t hark .
 # docs/deploy.md says how to run it.
-ARG RUST_IMAGE=rust:1.95-bookworm
+ARG RUST_IMAGE=rust:1.100-bookworm
 FROM $RUST_IMAGE AS build
 WORKDIR /source
 COPY . .

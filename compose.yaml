@@ -33,7 +33,7 @@ services:
     build:
       context: .
       args:
-        RUST_IMAGE: ${RUST_IMAGE:-rust:1.95-bookworm}
+        RUST_IMAGE: ${RUST_IMAGE:-rust:1.100-bookworm}
     command: init --any --if-missing --dir /var/lib/hark-keys
     network_mode: none
     healthcheck: { disable: true }

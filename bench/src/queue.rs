@@ -146,7 +146,7 @@ async fn work(mut worker: Worker, take: u64, unclaimed: Arc<AtomicU64>) -> Resul
 fn claim(unclaimed: &AtomicU64, wanted: u64) -> u64 {
     let subtract = |left: u64| Some(left.saturating_sub(wanted));
     let (Ok(left) | Err(left)) =
-        unclaimed.fetch_update(Ordering::Relaxed, Ordering::Relaxed, subtract);
+        unclaimed.try_update(Ordering::Relaxed, Ordering::Relaxed, subtract);
     left.min(wanted)
 }
 

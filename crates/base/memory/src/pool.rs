@@ -250,7 +250,7 @@ impl Pool {
             Some(total + bytes).filter(|sum| *sum <= max + reserve || total <= reserve)
         };
         let total = &self.0.pool.bytes;
-        total.fetch_update(Relaxed, Relaxed, add).is_ok()
+        total.try_update(Relaxed, Relaxed, add).is_ok()
     }
 
     fn select_victim(&self, bytes: usize, own: Option<u64>) -> Option<Victim> {

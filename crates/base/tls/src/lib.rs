@@ -28,6 +28,11 @@ pub use rejected::{RejectedCertificate, rejected_certificate};
 pub use report::CertificateReport;
 pub use server::{ServerFiles, ServerTls};
 
-fn provider() -> Arc<CryptoProvider> {
+/// Returns the cryptography of all TLS connections.
+#[expect(
+    deprecated,
+    reason = "the provider with post-quantum key exchange is aws-lc, which takes much longer to build"
+)]
+pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

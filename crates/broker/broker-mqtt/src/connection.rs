@@ -398,8 +398,7 @@ impl MqttConnection {
     /// Returns true if the timer has fired.
     fn poll_timer(&mut self, cx: &mut Context<'_>) -> Result<bool, Refusal> {
         let login = self.login_expires.filter(|_| self.state == State::Open);
-        let survey =
-            Some(self.next_survey).filter(|_| self.session.is_persistent() && self.has_feeds());
+        let survey = (self.session.is_persistent() && self.has_feeds()).then_some(self.next_survey);
         let deadlines = [
             self.session.deadline(),
             self.backlog_deadline(),

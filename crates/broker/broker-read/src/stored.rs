@@ -59,7 +59,7 @@ impl BatchCollector {
     /// Counts a batch if it fits. The first batch of a response always fits.
     fn admit(&self, size: usize) -> bool {
         let add = |bytes| (bytes == 0 || bytes + size <= self.max_bytes).then_some(bytes + size);
-        self.bytes.fetch_update(Relaxed, Relaxed, add).is_ok()
+        self.bytes.try_update(Relaxed, Relaxed, add).is_ok()
     }
 
     /// Closes a slot for a gap or an error. Returns false if the slot has batches: those are delivered first, and the

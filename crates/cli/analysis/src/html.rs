@@ -1,6 +1,6 @@
 //! Renders a report as one self-contained HTML page without scripts. `maud` escapes all text.
 
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Html, html};
 
 use crate::plot::{Axis, Line, Plot};
 use crate::timeline::Point;
@@ -29,7 +29,7 @@ impl Report {
                     meta http-equiv="Content-Security-Policy" content=(POLICY);
                     meta name="viewport" content="width=device-width, initial-scale=1";
                     title { "Hark report: " (topic) }
-                    style { (PreEscaped(STYLE)) }
+                    style { (Html::from_already_escaped_const(STYLE)) }
                 }
                 body {
                     h1 { "Hark report: " (topic) }
@@ -118,7 +118,7 @@ impl Report {
     }
 }
 
-fn table(section: &Section) -> Markup {
+fn table(section: &Section) -> Html {
     let is_wrong = |row: &[String]| {
         let mut cells = section.header.iter().zip(row);
         cells.any(|(name, cell)| *name == "result" && cell.starts_with("WRONG"))

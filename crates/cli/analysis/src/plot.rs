@@ -1,6 +1,6 @@
 //! Line plots as SVG.
 
-use maud::{Markup, html};
+use maud::{Html, html};
 
 use crate::tables::grouped;
 
@@ -88,7 +88,7 @@ impl Axis {
 }
 
 impl Plot<'_> {
-    pub(crate) fn figure(&self) -> Markup {
+    pub(crate) fn figure(&self) -> Html {
         let x = |at| self.x.place(at, LEFT, RIGHT);
         let y = |at| self.y.place(at, BOTTOM, TOP);
         let has_values = |line: &&Line| line.points.iter().any(|(_, value)| value.is_some());

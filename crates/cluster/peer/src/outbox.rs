@@ -85,7 +85,7 @@ impl Outbox {
             is_taken.then_some(queued + bytes)
         };
         let queue = &self.queue.bytes;
-        let is_taken = queue.fetch_update(Ordering::Relaxed, Ordering::Relaxed, has_place);
+        let is_taken = queue.try_update(Ordering::Relaxed, Ordering::Relaxed, has_place);
         if is_taken.is_ok() {
             self.send(answer, None, bytes, order);
         }

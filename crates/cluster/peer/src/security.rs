@@ -159,7 +159,7 @@ impl Tls {
         chain: Vec<CertificateDer<'static>>,
         key: PrivateKeyDer<'static>,
     ) -> Result<Self, Box<dyn std::error::Error>> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = ::tls::provider();
         let mut roots = RootCertStore::empty();
         for certificate in authority {
             roots.add(certificate)?;

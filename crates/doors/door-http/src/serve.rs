@@ -99,7 +99,7 @@ impl Handler for HttpHandler {
         from.activity.set_protocol("http");
 
         // TLS needs no host check: the browser has already matched the name against the certificate.
-        let hosts = Some(&self.hosts).filter(|_| !from.is_encrypted);
+        let hosts = (!from.is_encrypted).then_some(&self.hosts);
         if let Err(refusal) = route::check(&parts, hosts, &self.door.options().origins) {
             mqtt::log_refusal(&self.door, &parts, from, &refusal);
             return Box::pin(ready(self.refused(label, refusal, &parts.headers)));

@@ -125,7 +125,7 @@ impl<K: DenseKey, V> DenseMap<K, V> {
             let start = if bits == 0 {
                 0
             } else {
-                block.rank(lowest(bits))
+                block.rank(bits.isolate_lowest_one())
             };
             let values = block
                 .values
@@ -223,11 +223,6 @@ fn mask<K: DenseKey>(id: BlockId<K>, first: (BlockId<K>, u64), last: (BlockId<K>
         0
     };
     !(before | after)
-}
-
-#[inline]
-const fn lowest(bits: u64) -> u64 {
-    bits & bits.wrapping_neg()
 }
 
 impl Iterator for Bits {

@@ -12,7 +12,7 @@ pub fn is_full(error: &Error) -> bool {
 /// Returns true if a change may have failed because of a quota, which SQLite reports only as a failed write or open.
 /// The caller should then [probe for free space](files::durable::has_room).
 pub fn may_be_full(error: &Error) -> bool {
-    let code = error.sqlite_error().map(|error| error.extended_code);
+    let code = error.sqlite_error().map(|error| error.extended_code.get());
     matches!(
         code,
         Some(ffi::SQLITE_IOERR_WRITE | ffi::SQLITE_CANTOPEN | ffi::SQLITE_IOERR_SHMOPEN)

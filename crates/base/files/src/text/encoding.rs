@@ -46,10 +46,10 @@ pub fn decoded(bytes: &[u8]) -> Result<String, TextEncodingError> {
         let text = text.map_err(|error| TextEncodingError::Utf8(error.valid_up_to() + 1))?;
         return Ok(without_byte_order_mark(text).into());
     };
-    if !bytes.len().is_multiple_of(2) {
+    let (pairs, []) = bytes.as_chunks::<2>() else {
         return Err(TextEncodingError::Utf16);
-    }
-    let units = bytes.chunks_exact(2).map(|pair| order.unit(pair));
+    };
+    let units = pairs.iter().map(|pair| order.unit(pair));
     // Two bytes of UTF-16 become at most three bytes of UTF-8.
     let mut text = String::with_capacity(bytes.len() / 2 * 3);
     for character in char::decode_utf16(units) {
@@ -84,12 +84,10 @@ impl Utf16ByteOrder {
         }
     }
 
-    pub(crate) const fn unit(self, pair: &[u8]) -> u16 {
-        match (self, pair) {
-            (Self::Little, [low, high]) | (Self::Big, [high, low]) => {
-                u16::from_be_bytes([*high, *low])
-            }
-            _ => 0,
+    pub(crate) const fn unit(self, pair: &[u8; 2]) -> u16 {
+        match self {
+            Self::Little => u16::from_le_bytes(*pair),
+            Self::Big => u16::from_be_bytes(*pair),
         }
     }
 }

@@ -96,12 +96,8 @@ impl Decoder {
         let mut bytes = std::mem::take(&mut self.partial);
         bytes.extend_from_slice(self.block.get(..read).unwrap_or_default());
 
-        let whole = bytes.len() - bytes.len() % 2;
-        let (pairs, odd) = bytes.split_at(whole);
-        let mut units: Vec<u16> = pairs
-            .chunks_exact(2)
-            .map(|it| self.order.unit(it))
-            .collect();
+        let (pairs, odd) = bytes.as_chunks::<2>();
+        let mut units = Vec::from_iter(pairs.iter().map(|it| self.order.unit(it)));
         self.partial = odd.to_vec();
 
         // Keep a trailing high surrogate for the next read.
@@ -110,7 +106,7 @@ impl Decoder {
             .is_some_and(|unit| (0xd800..0xdc00).contains(unit));
         if read > 0 && ends_in_high_surrogate {
             units.pop();
-            self.partial = bytes.split_off(whole - 2);
+            self.partial = bytes.split_off(2 * pairs.len() - 2);
         }
         if read == 0 && !self.partial.is_empty() {
             return Err(broken());

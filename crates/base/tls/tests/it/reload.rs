@@ -48,7 +48,7 @@ impl Mount {
         });
         let server = ServerTls::load(ServerFiles {
             identity: Identity { certificate, key },
-            client_authorities: Some(ca).filter(|_| !authorities.is_empty()),
+            client_authorities: (!authorities.is_empty()).then_some(ca),
         });
         (it, server.unwrap())
     }

@@ -59,7 +59,7 @@ struct Entry {
     /// It identifies delayed batches, and is kept only if the topic has a predecessor.
     first: Option<Sequence>,
     /// Oldest first: the last few committed batches, and all uncommitted ones.
-    batches: SmallVec<[RememberedBatch; 1]>,
+    batches: SmallVec<RememberedBatch, 1>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

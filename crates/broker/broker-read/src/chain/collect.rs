@@ -96,7 +96,7 @@ impl ResponseSize {
             let fits = size <= partition_left && bytes + size <= max_bytes;
             (fits || bytes == 0).then_some(bytes + size)
         };
-        let Err(bytes) = self.bytes.fetch_update(Relaxed, Relaxed, add) else {
+        let Err(bytes) = self.bytes.try_update(Relaxed, Relaxed, add) else {
             return true;
         };
         if bytes + size > max_bytes {

@@ -293,7 +293,7 @@ async fn offsets_only_grow_however_fast_the_mode_changes() {
             count += 1;
         }
         broker
-            .switch(&name, mode, Some(1).filter(|_| mode == Mode::Leader))
+            .switch(&name, mode, (mode == Mode::Leader).then_some(1))
             .await;
     }
     broker.send_texts(&name, &["0:20"]).await;

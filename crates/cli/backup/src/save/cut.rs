@@ -66,7 +66,7 @@ impl Run {
                     let cut = TransactionCutoff(logs.into_iter().map(|it| (it.log, it)).collect());
                     return Ok(Some((groups, cut)));
                 }
-                earlier = Some(groups).filter(|_| slow_reads > 1);
+                earlier = (slow_reads > 1).then_some(groups);
             }
             sleep(RETRY_INTERVAL).await;
         }

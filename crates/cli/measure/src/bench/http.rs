@@ -137,7 +137,7 @@ async fn publisher(
     let mut sent = 0;
     let take = |left: u64| left.checked_sub(1);
     while left
-        .fetch_update(Ordering::Relaxed, Ordering::Relaxed, take)
+        .try_update(Ordering::Relaxed, Ordering::Relaxed, take)
         .is_ok()
     {
         connection.exchange(&publish).await?;

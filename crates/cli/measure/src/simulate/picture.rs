@@ -17,7 +17,7 @@ pub(super) fn draw(swarm: &GossipSimulation, origin: Peer, spread: &SpreadMeasur
     let hops = spread.hops_max();
     let last = spread.last();
     let place = |peer: Peer| -> Point {
-        let ring = hops_of(spread, peer).map_or(hops + 1, |hops| hops);
+        let ring = hops_of(spread, peer).unwrap_or(hops + 1);
         let ring = if peer == origin { 0 } else { ring };
         let radius = RADIUS * f64::from(ring) / f64::from(hops + 1);
         let angle = TAU * f64::from(peer.0) / count as f64;

@@ -9,7 +9,7 @@ use std::task::{Context, Poll, Waker};
 use openraft::async_runtime::watch::{RecvError, SendError};
 use openraft::async_runtime::{self, WatchReceiver, WatchSender};
 use openraft::{OptionalSend, OptionalSync};
-use parking_lot::{Mutex, RwLock, RwLockReadGuard};
+use parking_lot::{Mutex, RecursiveRwLock, RecursiveRwLockReadGuard};
 use sorted::SortedMap;
 
 #[derive(Debug)]
@@ -27,7 +27,7 @@ pub(crate) struct Receiver<T> {
 
 #[derive(Debug)]
 struct Channel<T> {
-    value: RwLock<T>,
+    value: RecursiveRwLock<T>,
     state: Mutex<State>,
 }
 
@@ -51,13 +51,13 @@ impl<T> Sender<T> {
             waiting: SortedMap::new(),
         };
         Self(Arc::new(Channel {
-            value: RwLock::new(value),
+            value: RecursiveRwLock::new(value),
             state: Mutex::new(state),
         }))
     }
 
-    pub(crate) fn borrow(&self) -> RwLockReadGuard<'_, T> {
-        self.0.value.read_recursive()
+    pub(crate) fn borrow(&self) -> RecursiveRwLockReadGuard<'_, T> {
+        self.0.value.read()
     }
 
     /// Replaces the value, even if there are no receivers.
@@ -74,7 +74,7 @@ impl<T> Sender<T> {
 impl async_runtime::Watch for Watch {
     type Sender<T: OptionalSend + OptionalSync> = Sender<T>;
     type Receiver<T: OptionalSend + OptionalSync> = Receiver<T>;
-    type Ref<'a, T: OptionalSend + 'a> = RwLockReadGuard<'a, T>;
+    type Ref<'a, T: OptionalSend + 'a> = RecursiveRwLockReadGuard<'a, T>;
 
     fn channel<T: OptionalSend + OptionalSync>(init: T) -> (Sender<T>, Receiver<T>) {
         let sender = Sender::new(init);
@@ -103,7 +103,7 @@ impl<T: OptionalSend + OptionalSync> WatchSender<Watch, T> for Sender<T> {
         modified
     }
 
-    fn borrow_watched(&self) -> RwLockReadGuard<'_, T> {
+    fn borrow_watched(&self) -> RecursiveRwLockReadGuard<'_, T> {
         self.borrow()
     }
 
@@ -117,14 +117,14 @@ impl<T: OptionalSend + OptionalSync> WatchReceiver<Watch, T> for Receiver<T> {
         poll_fn(|context| self.poll_changed(context)).await
     }
 
-    fn borrow_watched(&self) -> RwLockReadGuard<'_, T> {
-        self.shared.value.read_recursive()
+    fn borrow_watched(&self) -> RecursiveRwLockReadGuard<'_, T> {
+        self.shared.value.read()
     }
 
-    fn borrow_and_update(&mut self) -> RwLockReadGuard<'_, T> {
+    fn borrow_and_update(&mut self) -> RecursiveRwLockReadGuard<'_, T> {
         // Read the version before the value, so that a concurrent update is seen twice instead of being missed.
         self.seen = self.shared.state.lock().version;
-        self.shared.value.read_recursive()
+        self.shared.value.read()
     }
 }
 
@@ -153,7 +153,7 @@ impl<T> Receiver<T> {
     pub(crate) async fn wait_for(&mut self, is_it: impl Fn(&T) -> bool) -> Result<(), RecvError> {
         loop {
             self.seen = self.shared.state.lock().version;
-            if is_it(&self.shared.value.read_recursive()) {
+            if is_it(&self.shared.value.read()) {
                 return Ok(());
             }
             poll_fn(|context| self.poll_changed(context)).await?;

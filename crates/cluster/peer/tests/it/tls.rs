@@ -105,7 +105,7 @@ async fn a_client_without_a_certificate_gets_no_data() {
     for certificate in certificates(authority.certificate()) {
         roots.add(certificate).unwrap();
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = ::tls::provider();
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap()

@@ -123,7 +123,7 @@ fn row(entry: ConfigEntry, request: &DescribeConfigsRequest) -> DescribeConfigsR
         entry.value.source,
         ConfigSource::Topic | ConfigSource::Group
     ) || entry.is_read_only;
-    let own = Some(&entry.value).filter(|_| is_own);
+    let own = is_own.then_some(&entry.value);
     let synonyms = own
         .into_iter()
         .chain(&entry.inherited)

@@ -39,11 +39,11 @@ async fn a_restarted_replica_gets_the_newest_value_of_each_key() {
     })
     .await;
     let newest = newest(&lines);
-    for node in 0..3 {
+    for (node, process) in cluster.nodes.iter().enumerate() {
         // Each replica compacts on its own, and a follower learns the high watermark after the leader.
         let what = format!("node {node} is compacted and has the newest values");
         until(&what, async || {
-            let (table, count) = read(&cluster.nodes[node], node).await;
+            let (table, count) = read(process, node).await;
             table == newest && count < LINES
         })
         .await;

@@ -88,7 +88,7 @@ fn parse_key(digits: &str) -> Option<Xaes> {
         return None;
     }
     let mut key = Zeroizing::new([0; KEY_BYTES]);
-    for (byte, pair) in key.iter_mut().zip(digits.chunks_exact(2)) {
+    for (byte, pair) in key.iter_mut().zip(digits.as_chunks::<2>().0) {
         *byte = pair
             .iter()
             .try_fold(0, |byte, digit| Some(byte << 4 | hex(*digit)?))?;

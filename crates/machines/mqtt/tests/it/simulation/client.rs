@@ -294,7 +294,7 @@ impl World {
             qos,
             ..fixtures::message(name)
         };
-        let id = Some(id).filter(|_| qos > Qos::AtMostOnce);
+        let id = (qos > Qos::AtMostOnce).then_some(id);
         let packet = InboundPacket::Publish(id, message);
         outbox.extend(id.map(|id| (id, serial, packet.clone())));
         self.published.push(Published {

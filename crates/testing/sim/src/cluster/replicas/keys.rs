@@ -160,7 +160,7 @@ impl Workload {
     /// Adds partitions in place, or gives the topic a successor with another number of them.
     async fn change_partitions(self) {
         let topic = &self.topic;
-        for count in 4.. {
+        for count in 4..u32::MAX {
             self.world.think(8_000).await;
             let is_in_place = self.world.chance(50);
             let changed = self.world.request(|it| async move {
