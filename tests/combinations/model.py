@@ -86,7 +86,7 @@ class Model:
     # Nodes have stored MQTT sessions themselves, so a fault can repeat even a message with QoS 2.
     had_local_sessions: bool = False
     # Continues when the topic is recreated, so that no value is used twice.
-    numbers: "itertools.count[int]" = field(default_factory=itertools.count)
+    numbers: itertools.count[int] = field(default_factory=itertools.count)
 
     def add(
         self, origin: Hashable | None, *, key: str | None = None, is_uncommitted: bool = False, has_id: bool = False

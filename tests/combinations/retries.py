@@ -37,7 +37,7 @@ class Publish(NamedTuple):
     body: bytes
     media_type: str
 
-    def to_all_replicas(self) -> "Publish":
+    def to_all_replicas(self) -> Publish:
         separator = "&" if "?" in self.target else "?"
         return self._replace(target=f"{self.target}{separator}acks=all")
 

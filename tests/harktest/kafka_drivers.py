@@ -68,7 +68,7 @@ class Record(NamedTuple):
 class Job:
     """A command that runs in a driver, and its reports so far. Reading them raises the command's error, if it has failed."""
 
-    def __init__(self, driver: "Driver", name: str, description: str) -> None:
+    def __init__(self, driver: Driver, name: str, description: str) -> None:
         self.name = name
         self.description = description
         self.error: str | None = None
@@ -100,11 +100,11 @@ class Job:
                 self.error = self.error or " ".join(fields)
                 self.ended.set()
 
-    def send(self, messages: Iterable[Message]) -> "Job":
+    def send(self, messages: Iterable[Message]) -> Job:
         self._driver.write([self.name, "send", *message] for message in messages)
         return self
 
-    def run(self, *steps: str) -> "Job":
+    def run(self, *steps: str) -> Job:
         """Runs steps of `transact`, and waits for the last."""
         expected = self.finished + len(steps)
         self._driver.write([self.name, "step", *step.split()] for step in steps)
@@ -116,11 +116,11 @@ class Job:
         eventually(check)
         return self
 
-    def stop(self) -> "Job":
+    def stop(self) -> Job:
         self._driver.write([[self.name, "stop"]])
         return self.wait()
 
-    def wait(self) -> "Job":
+    def wait(self) -> Job:
         if not self.ended.wait(OPTIONS.deadline):
             raise Failure(f"{self.description} did not end in {OPTIONS.deadline} s")
         self._check()

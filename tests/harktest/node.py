@@ -15,7 +15,7 @@ from .waiting import Failure
 
 
 class Node:
-    process: "subprocess.Popen[str]"
+    process: subprocess.Popen[str]
 
     def __init__(self, program: Path, data: Path) -> None:
         self.program = program

@@ -20,11 +20,11 @@ Command = Sequence[str | Path]
 # Clients must not starve the nodes, which would take each other for dead.
 NICE = ["nice", "-n", "7"]
 
-_children: list["subprocess.Popen[str]"] = []
+_children: list[subprocess.Popen[str]] = []
 _children_lock = threading.Lock()
 
 
-def start(command: Command, log: Path, *, piped: bool = False) -> "subprocess.Popen[str]":
+def start(command: Command, log: Path, *, piped: bool = False) -> subprocess.Popen[str]:
     """Starts a process that lives until the end of its suite at the latest. Its output is appended to the log, unless it is piped."""
     with _children_lock, log.open("a") as output:
         stdin, stdout = (subprocess.PIPE, subprocess.PIPE) if piped else (subprocess.DEVNULL, output.fileno())
@@ -32,12 +32,12 @@ def start(command: Command, log: Path, *, piped: bool = False) -> "subprocess.Po
         return _children[-1]
 
 
-def stop(process: "subprocess.Popen[str]") -> None:
+def stop(process: subprocess.Popen[str]) -> None:
     process.terminate()
     process.wait(OPTIONS.deadline)
 
 
-def kill(process: "subprocess.Popen[str]") -> None:
+def kill(process: subprocess.Popen[str]) -> None:
     """Ends a process at once."""
     process.kill()
     process.wait()
@@ -59,7 +59,7 @@ def supervised() -> Iterator[None]:
     _children_lock.release()
 
 
-def _end(process: "subprocess.Popen[str]") -> None:
+def _end(process: subprocess.Popen[str]) -> None:
     if process.stdin:
         # A driver ends its own children when its input ends.
         with suppress(OSError, subprocess.TimeoutExpired):

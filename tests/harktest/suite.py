@@ -2,19 +2,17 @@
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from .options import OPTIONS
 from .world import World
 
-W = TypeVar("W", bound=World)
-
 
 @dataclass(frozen=True, eq=False)
-class Scenario(Generic[W]):
+class Scenario[W: World]:
     """One test of pytest: a function with one choice of arguments."""
 
-    suite: "Suite[W]"
+    suite: Suite[W]
     # As pytest shows it, such as `codecs[java]`.
     name: str
     module: str
@@ -30,7 +28,7 @@ SCENARIOS: dict[Callable[..., object], list[Scenario[Any]]] = {}
 
 
 @dataclass(eq=False)
-class Suite(Generic[W]):
+class Suite[W: World]:
     """Scenarios that share one world, and run side by side because they mostly wait."""
 
     name: str

@@ -37,7 +37,7 @@ suite.add(skips, skips, "again", marks=["slow"])
 """
 
 
-def run_pytest(directory: Path, *options: str) -> "subprocess.CompletedProcess[str]":
+def run_pytest(directory: Path, *options: str) -> subprocess.CompletedProcess[str]:
     (directory / "scenarios.py").write_text(SCENARIOS)
     pytest = [sys.executable, "-m", "pytest", f"--config-file={ROOT}/pytest.ini", f"--rootdir={directory}"]
     return subprocess.run(

@@ -2,11 +2,8 @@
 
 import time
 from collections.abc import Callable
-from typing import TypeVar
 
 from .options import OPTIONS
-
-T = TypeVar("T")
 
 
 class Failure(Exception):
@@ -22,12 +19,12 @@ def expect(actual: object, expected: object, what: str) -> None:
         raise NotYet(f"{what}: expected {brief(expected)}, got {brief(actual)}")
 
 
-def expect_none(found: list[T] | set[T], what: str) -> None:
+def expect_none[T](found: list[T] | set[T], what: str) -> None:
     if found:
         raise NotYet(f"{len(found)} {what}: {brief(found)}")
 
 
-def eventually(check: Callable[[], T]) -> T:
+def eventually[T](check: Callable[[], T]) -> T:
     """Repeats the check while it raises NotYet."""
     deadline = time.monotonic() + OPTIONS.deadline
     pause = 0.1

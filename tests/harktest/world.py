@@ -3,15 +3,13 @@
 from collections.abc import Callable
 from concurrent.futures import Future
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from .cluster import Cluster, SingleNode
 from .options import OPTIONS
 from .processes import run
 from .threads import complete
 from .waiting import until
-
-T = TypeVar("T")
 
 # The user of the shared cluster.
 USER = "alice"
@@ -30,7 +28,7 @@ class World:
     def program(self) -> Path:
         return OPTIONS.hark
 
-    def once(self, name: str, create: Callable[[], T]) -> T:
+    def once[T](self, name: str, create: Callable[[], T]) -> T:
         """Returns the resource of this name. The first caller creates it, and the others wait."""
         own: Future[T] = Future()
         future: Future[T] = self._shared.setdefault(name, own)

@@ -99,7 +99,7 @@ def _request(node: Node, target: str, body: object, timeout: float) -> tuple[int
             connection.request("POST", target, json.dumps(body), {"content-type": "application/json"})
         response = connection.getresponse()
         return response.status, json.load(response)
-    except (OSError, HTTPException):
+    except OSError, HTTPException:
         return 0, None
     finally:
         connection.close()

@@ -9,7 +9,6 @@ from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass
-from typing import TypeVar
 
 from tests.harktest.mqtt import packets
 from tests.harktest.mqtt.device import Closed, Device
@@ -21,8 +20,6 @@ from .devices import PERSISTENT, QUOTA_EXCEEDED, check_reasons
 from .flood import POLICY_VIOLATION
 from .grpc_channel import Channel, message
 from .users import WEBSOCKET, User, create_topic, fetch_request, init_request, share_heartbeat
-
-T = TypeVar("T")
 
 BACKLOG = "greedy.backlog"
 # Subscribers share the copy of a message, so it takes many to fill the budget for deliveries.
@@ -314,7 +311,7 @@ class Greedy:
         return self._exhaust(lambda _: None, lambda _, size: take(size), refusal, sizes)
 
     @staticmethod
-    def _exhaust(
+    def _exhaust[T](
         connect: Callable[[ExitStack], T],
         take: Callable[[T, int], object],
         refusal: str,

@@ -39,7 +39,7 @@ class Receiver(http.server.ThreadingHTTPServer):
         self.requests: list[Request] = []
         self.url = f"http://127.0.0.1:{self.server_port}/private-path"
 
-    def start(self) -> "Receiver":
+    def start(self) -> Receiver:
         self.server_activate()
         threading.Thread(target=self.serve_forever, daemon=True).start()
         return self

@@ -27,16 +27,12 @@ function childOf(signal) {
     return child;
 }
 async function sleep(ms, signal) {
-    let cancel = () => { };
-    await new Promise((resolve) => {
-        const timer = setTimeout(resolve, ms);
-        const unlisten = onAbort(signal, () => resolve(undefined));
-        cancel = () => {
-            clearTimeout(timer);
-            unlisten();
-        };
-    });
-    cancel();
+    const { promise, resolve } = Promise.withResolvers();
+    const timer = setTimeout(resolve, ms);
+    const unlisten = onAbort(signal, () => resolve(undefined));
+    await promise;
+    clearTimeout(timer);
+    unlisten();
 }
 function unlessAborted(promise, signal) {
     return new Promise((resolve, reject) => {

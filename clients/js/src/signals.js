@@ -1,4 +1,4 @@
-// Timers and cancellation. `AbortSignal.any` is avoided: in Node 20, it leaks memory on a long-lived signal.
+// Timers and cancellation.
 
 /** The longest delay of `setTimeout`, which treats a longer one as zero. */
 export const TIMER_MAX_MS = 2 ** 31 - 1;
@@ -44,16 +44,13 @@ export function childOf(signal) {
  * @returns {Promise<void>}
  */
 export async function sleep(ms, signal) {
-	let cancel = () => {};
-	await new Promise((resolve) => {
-		const timer = setTimeout(resolve, ms);
-		const unlisten = onAbort(signal, () => resolve(undefined));
-		cancel = () => {
-			clearTimeout(timer);
-			unlisten();
-		};
-	});
-	cancel();
+	const { promise, resolve } = Promise.withResolvers();
+	const timer = setTimeout(resolve, ms);
+	const unlisten = onAbort(signal, () => resolve(undefined));
+
+	await promise;
+	clearTimeout(timer);
+	unlisten();
 }
 
 /**

@@ -1,16 +1,49 @@
-/**
- * Wraps an error of `fetch`, whose own message in Node is only "fetch failed".
- * @param {string} server
- * @param {any} cause
- */
-export function unreachable(server: string, cause: any): HarkError;
-/**
- * Returns the path of a topic's route.
- * @param {string} topic
- * @param {string} route
- * @param {Record<string, unknown>} [query]
- */
-export function topicPath(topic: string, route: string, query?: Record<string, unknown>): string;
+import { HarkError, UnavailableError } from "./errors.js";
+export type ConnectionOptions = {
+    /**
+     * The time that a node may take to respond, beyond the wait of a poll. 10 seconds by default.
+     */
+    timeoutMs?: number;
+    /**
+     * The time for which a request is retried. A minute by default.
+     */
+    retryForMs?: number;
+    /**
+     * Gets the errors that no call can throw: failed jobs, lost leases, gaps
+     * without `onGap`, and outages that a reader waits through. By default they go to `console.warn`.
+     */
+    onError?: (error: unknown) => void;
+    /**
+     * Called when no node can be reached. By default, `onError` is.
+     */
+    onDisconnect?: (error: UnavailableError) => void;
+    /**
+     * Called when a node responds again.
+     */
+    onReconnect?: () => void;
+};
+export type RequestOptions = {
+    /**
+     * Cancels the request.
+     */
+    signal?: AbortSignal;
+    /**
+     * Ends the retries, but lets an attempt finish.
+     */
+    until?: AbortSignal;
+    timeoutMs?: number;
+    retryForMs?: number;
+    /**
+     * Retries without limit, and reports the error after each `retryForMs`.
+     */
+    persistent?: boolean;
+    onRetry?: () => unknown;
+    headers?: Record<string, string>;
+};
+export type Target = {
+    server: string;
+    authorization: string;
+};
 /**
  * @typedef {object} ConnectionOptions
  * @property {number} [timeoutMs] The time that a node may take to respond, beyond the wait of a poll. 10 seconds by default.
@@ -32,17 +65,18 @@ export function topicPath(topic: string, route: string, query?: Record<string, u
  */
 /** @typedef {{server: string, authorization: string}} Target */
 /** True in pages and web workers. */
-export const IN_BROWSER: boolean;
-export class Connection {
+export declare const IN_BROWSER: boolean;
+export declare class Connection {
+    #private;
+    servers: string[];
+    timeoutMs: number;
+    retryForMs: number;
+    onError: (error: unknown) => void;
     /**
      * @param {string | string[]} servers
      * @param {ConnectionOptions & import("./login.js").LoginOptions} options
      */
     constructor(servers: string | string[], options: ConnectionOptions & import("./login.js").LoginOptions);
-    servers: string[];
-    timeoutMs: number;
-    retryForMs: number;
-    onError: (error: unknown) => void;
     /**
      * Posts JSON or bytes, or sends a GET without `body`. Returns the response's JSON. The request must be safe to repeat.
      * @param {string} path
@@ -80,53 +114,22 @@ export class Connection {
      * @param {"cors" | "no-cors"} [mode]
      */
     responds(server: string, timeoutMs: number, mode?: "cors" | "no-cors"): Promise<boolean>;
-    #private;
 }
-export function noResponse(server: string, timeoutMs: number): UnavailableError;
-export type ConnectionOptions = {
-    /**
-     * The time that a node may take to respond, beyond the wait of a poll. 10 seconds by default.
-     */
-    timeoutMs?: number | undefined;
-    /**
-     * The time for which a request is retried. A minute by default.
-     */
-    retryForMs?: number | undefined;
-    /**
-     * Gets the errors that no call can throw: failed jobs, lost leases, gaps
-     * without `onGap`, and outages that a reader waits through. By default they go to `console.warn`.
-     */
-    onError?: ((error: unknown) => void) | undefined;
-    /**
-     * Called when no node can be reached. By default, `onError` is.
-     */
-    onDisconnect?: ((error: UnavailableError) => void) | undefined;
-    /**
-     * Called when a node responds again.
-     */
-    onReconnect?: (() => void) | undefined;
-};
-export type RequestOptions = {
-    /**
-     * Cancels the request.
-     */
-    signal?: AbortSignal | undefined;
-    /**
-     * Ends the retries, but lets an attempt finish.
-     */
-    until?: AbortSignal | undefined;
-    timeoutMs?: number | undefined;
-    retryForMs?: number | undefined;
-    /**
-     * Retries without limit, and reports the error after each `retryForMs`.
-     */
-    persistent?: boolean | undefined;
-    onRetry?: (() => unknown) | undefined;
-    headers?: Record<string, string> | undefined;
-};
-export type Target = {
-    server: string;
-    authorization: string;
-};
-import { HarkError } from "./errors.js";
-import { UnavailableError } from "./errors.js";
+/**
+ * @param {string} server
+ * @param {number} timeoutMs
+ */
+export declare const noResponse: (server: string, timeoutMs: number) => UnavailableError;
+/**
+ * Wraps an error of `fetch`, whose own message in Node is only "fetch failed".
+ * @param {string} server
+ * @param {any} cause
+ */
+export declare function unreachable(server: string, cause: any): HarkError;
+/**
+ * Returns the path of a topic's route.
+ * @param {string} topic
+ * @param {string} route
+ * @param {Record<string, unknown>} [query]
+ */
+export declare function topicPath(topic: string, route: string, query?: Record<string, unknown>): string;

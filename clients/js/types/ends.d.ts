@@ -1,3 +1,18 @@
+import type { Connection } from "./connection.js";
+export type TopicEnd = {
+    id: string;
+    offsets: [number, number][];
+    isEmpty: boolean;
+};
+export type PollAnswer = {
+    cursor: string;
+    snapshot?: boolean;
+    topic_ids?: Record<string, string>;
+    unavailable?: {
+        topic?: string;
+        reason: string;
+    }[];
+};
 /** @import { Connection } from "./connection.js" */
 /** @import { Positions } from "./cursor.js" */
 /**
@@ -13,13 +28,22 @@
  * @property {{topic?: string, reason: string}[]} [unavailable]
  */
 /** @param {unknown} until */
-export function checkUntil(until: unknown): void;
+export declare function checkUntil(until: unknown): void;
+/**
+ * Returns the fields of a poll whose response names its topics.
+ * @param {string} topic
+ */
+export declare const namingTopics: (topic: string) => {
+    topic: string;
+    topic_ids: true | undefined;
+    timeout_ms: number;
+};
 /**
  * Returns the topics that a poll has covered, or could not reach.
  * @param {string} topic
  * @param {PollAnswer} answer
  */
-export function topicsIn(topic: string, { topic_ids, unavailable }: PollAnswer): string[];
+export declare function topicsIn(topic: string, { topic_ids, unavailable }: PollAnswer): string[];
 /**
  * Returns an end after every message that has been acknowledged so far, or nothing if the topic does not exist.
  * @param {Connection} connection
@@ -27,22 +51,10 @@ export function topicsIn(topic: string, { topic_ids, unavailable }: PollAnswer):
  * @param {AbortSignal} [signal]
  * @returns {Promise<TopicEnd | undefined>}
  */
-export function fetchEnd(connection: Connection, topic: string, signal?: AbortSignal): Promise<TopicEnd | undefined>;
-/**
- * Returns whether a group has committed up to the ends, or a group or queue has nothing left at all.
- * @param {Connection} connection
- * @param {string} group
- * @param {Map<string, TopicEnd>} ends
- * @param {AbortSignal} [signal]
- */
-export function hasFinished(connection: Connection, group: string, ends: Map<string, TopicEnd>, signal?: AbortSignal): Promise<boolean>;
-export function namingTopics(topic: string): {
-    topic: string;
-    topic_ids: true | undefined;
-    timeout_ms: number;
-};
+export declare function fetchEnd(connection: Connection, topic: string, signal?: AbortSignal): Promise<TopicEnd | undefined>;
 /** Decides whether the polls of a reader without a group have reached the ends. */
-export class ReadGoal {
+export declare class ReadGoal {
+    #private;
     /**
      * @param {Connection} connection
      * @param {string[]} topics
@@ -55,24 +67,12 @@ export class ReadGoal {
      * @param {PollAnswer} answer
      */
     isReached({ cursor, snapshot, unavailable }: PollAnswer): Promise<boolean>;
-    #private;
 }
 /**
- * A change of mode or partition count gives a topic a new id, and a reader passes through these ids in order.
- * `offsets` has the offset after the last message of each partition that has any. `isEmpty` covers the earlier ids too.
+ * Returns whether a group has committed up to the ends, or a group or queue has nothing left at all.
+ * @param {Connection} connection
+ * @param {string} group
+ * @param {Map<string, TopicEnd>} ends
+ * @param {AbortSignal} [signal]
  */
-export type TopicEnd = {
-    id: string;
-    offsets: [number, number][];
-    isEmpty: boolean;
-};
-export type PollAnswer = {
-    cursor: string;
-    snapshot?: boolean | undefined;
-    topic_ids?: Record<string, string> | undefined;
-    unavailable?: {
-        topic?: string;
-        reason: string;
-    }[] | undefined;
-};
-import type { Connection } from "./connection.js";
+export declare function hasFinished(connection: Connection, group: string, ends: Map<string, TopicEnd>, signal?: AbortSignal): Promise<boolean>;

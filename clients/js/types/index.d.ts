@@ -1,3 +1,57 @@
+import { Message } from "./message.js";
+import { Producer } from "./producer.js";
+import { Subscription } from "./subscription.js";
+import { Transaction } from "./transaction.js";
+import { Reject } from "./worker.js";
+export { AuthError, ConflictError, HarkError, InvalidError, NotFoundError, TimeoutError, UnavailableError, } from "./errors.js";
+export { Message, Producer, Reject, Subscription, Transaction };
+export type HarkOptions = import("./connection.js").ConnectionOptions & import("./login.js").LoginOptions;
+export type ConsumeOptions = import("./consumer.js").ConsumeOptions;
+export type ErrorCode = import("./errors.js").ErrorCode;
+export type ConditionalReceipt = import("./keys.js").ConditionalReceipt;
+export type LastOptions = import("./keys.js").LastOptions;
+export type PublishIfOptions = import("./keys.js").PublishIfOptions;
+export type Gap = import("./message.js").Gap;
+export type MessageOptions = import("./message.js").MessageOptions;
+export type SubscribeOptions = import("./subscription.js").SubscribeOptions;
+export type SubscriptionMessage = import("./subscription.js").SubscriptionMessage;
+export type TopicOptions = import("./topics.js").TopicOptions;
+export type Job = import("./worker.js").Job;
+export type WorkOptions = import("./worker.js").WorkOptions;
+export type PublishOptions = MessageOptions & {
+    id?: string;
+    delayMs?: number;
+    signal?: AbortSignal;
+};
+export type Receipt = {
+    topic: string;
+    /**
+     * The number of disks that hold the message.
+     */
+    copies: number;
+    /**
+     * Absent for a delayed message, like `offset` and `timestamp`.
+     */
+    partition?: number;
+    offset?: number;
+    timestamp?: number;
+    /**
+     * True if an earlier request had stored the message.
+     */
+    duplicate?: boolean;
+    /**
+     * The version of a message with a key, for `publishIf`. Absent in a transaction.
+     */
+    version?: string;
+    /**
+     * The id of a delayed message.
+     */
+    id?: string;
+    /**
+     * The time at which a delayed message is due.
+     */
+    deliver_at?: number;
+};
 /** @typedef {import("./connection.js").ConnectionOptions & import("./login.js").LoginOptions} HarkOptions */
 /** @typedef {import("./consumer.js").ConsumeOptions} ConsumeOptions */
 /** @typedef {import("./errors.js").ErrorCode} ErrorCode */
@@ -26,7 +80,8 @@
  * @property {number} [deliver_at] The time at which a delayed message is due.
  */
 /** A client of one cluster. It connects on demand, and needs no closing. */
-export class Hark {
+export declare class Hark {
+    #private;
     /**
      * @param {string | string[]} [servers] Addresses or URLs, separated by commas. By default `HARK_SERVER`, or `localhost:7070`.
      * @param {HarkOptions} [options] `token` may be a function, which is called again when its token expires or is refused.
@@ -139,62 +194,4 @@ export class Hark {
      * throw. A handler must not await this, because it would wait for itself.
      */
     close(): Promise<void>;
-    #private;
 }
-export type HarkOptions = import("./connection.js").ConnectionOptions & import("./login.js").LoginOptions;
-export type ConsumeOptions = import("./consumer.js").ConsumeOptions;
-export type ErrorCode = import("./errors.js").ErrorCode;
-export type ConditionalReceipt = import("./keys.js").ConditionalReceipt;
-export type LastOptions = import("./keys.js").LastOptions;
-export type PublishIfOptions = import("./keys.js").PublishIfOptions;
-export type Gap = import("./message.js").Gap;
-export type MessageOptions = import("./message.js").MessageOptions;
-export type SubscribeOptions = import("./subscription.js").SubscribeOptions;
-export type SubscriptionMessage = import("./subscription.js").SubscriptionMessage;
-export type TopicOptions = import("./topics.js").TopicOptions;
-export type Job = import("./worker.js").Job;
-export type WorkOptions = import("./worker.js").WorkOptions;
-export type PublishOptions = MessageOptions & {
-    id?: string;
-    delayMs?: number;
-    signal?: AbortSignal;
-};
-/**
- * The confirmation that a message is on disk.
- */
-export type Receipt = {
-    topic: string;
-    /**
-     * The number of disks that hold the message.
-     */
-    copies: number;
-    /**
-     * Absent for a delayed message, like `offset` and `timestamp`.
-     */
-    partition?: number | undefined;
-    offset?: number | undefined;
-    timestamp?: number | undefined;
-    /**
-     * True if an earlier request had stored the message.
-     */
-    duplicate?: boolean | undefined;
-    /**
-     * The version of a message with a key, for `publishIf`. Absent in a transaction.
-     */
-    version?: string | undefined;
-    /**
-     * The id of a delayed message.
-     */
-    id?: string | undefined;
-    /**
-     * The time at which a delayed message is due.
-     */
-    deliver_at?: number | undefined;
-};
-import { Message } from "./message.js";
-import { Producer } from "./producer.js";
-import { Reject } from "./worker.js";
-import { Subscription } from "./subscription.js";
-import { Transaction } from "./transaction.js";
-export { Message, Producer, Reject, Subscription, Transaction };
-export { AuthError, ConflictError, HarkError, InvalidError, NotFoundError, TimeoutError, UnavailableError } from "./errors.js";

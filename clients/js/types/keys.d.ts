@@ -1,3 +1,30 @@
+import { Message } from "./message.js";
+export type Connection = import("./connection.js").Connection;
+export type LastOptions = {
+    key?: import("./message.js").Key;
+    /**
+     * Retries while the node cannot rule out a newer message, instead of telling `onError`.
+     */
+    requireCurrent?: boolean;
+    signal?: AbortSignal;
+};
+export type PublishIfOptions = {
+    key: import("./message.js").Key;
+    /**
+     * That of the key's newest message. Without one, the key must have no value.
+     */
+    version: string | null | undefined;
+    headers?: import("./message.js").MessageOptions["headers"];
+    id?: string;
+    signal?: AbortSignal;
+};
+export type ConditionalReceipt = {
+    topic: string;
+    partition: number;
+    offset: number;
+    version: string;
+    duplicate: boolean;
+};
 /** @typedef {import("./connection.js").Connection} Connection */
 /**
  * @typedef {object} LastOptions
@@ -22,7 +49,7 @@
  * @param {string} topic
  * @param {LastOptions} options
  */
-export function last(connection: Connection, topic: string, options: LastOptions): Promise<Message | null>;
+export declare function last(connection: Connection, topic: string, options: LastOptions): Promise<Message | null>;
 /**
  * @param {Connection} connection
  * @param {string} topic
@@ -30,34 +57,4 @@ export function last(connection: Connection, topic: string, options: LastOptions
  * @param {PublishIfOptions} options
  * @returns {Promise<ConditionalReceipt>}
  */
-export function publishIf(connection: Connection, topic: string, values: unknown[], options: PublishIfOptions): Promise<ConditionalReceipt>;
-export type Connection = import("./connection.js").Connection;
-export type LastOptions = {
-    key?: import("./message.js").Key | undefined;
-    /**
-     * Retries while the node cannot rule out a newer message, instead of telling `onError`.
-     */
-    requireCurrent?: boolean | undefined;
-    signal?: AbortSignal | undefined;
-};
-export type PublishIfOptions = {
-    key: import("./message.js").Key;
-    /**
-     * That of the key's newest message. Without one, the key must have no value.
-     */
-    version: string | null | undefined;
-    headers?: import("./message.js").MessageOptions["headers"];
-    id?: string | undefined;
-    signal?: AbortSignal | undefined;
-};
-/**
- * The place and the version of the last message of a conditional publish.
- */
-export type ConditionalReceipt = {
-    topic: string;
-    partition: number;
-    offset: number;
-    version: string;
-    duplicate: boolean;
-};
-import { Message } from "./message.js";
+export declare function publishIf(connection: Connection, topic: string, values: unknown[], options: PublishIfOptions): Promise<ConditionalReceipt>;

@@ -1,4 +1,5 @@
-export class Lifecycle {
+export declare class Lifecycle {
+    #private;
     get closed(): AbortSignal;
     checkOpen(): void;
     close(): void;
@@ -20,5 +21,4 @@ export class Lifecycle {
      * @returns {(input: T) => Promise<unknown>}
      */
     counted<T>(handler: (input: T) => unknown): (input: T) => Promise<unknown>;
-    #private;
 }

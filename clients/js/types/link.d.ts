@@ -1,18 +1,5 @@
-/**
- * Opens an event stream, which reports its errors and its start. A page then moves to a WebSocket, which is exempt
- * from the browser's limit of connections. If it cannot, and has no free slot, it reconnects at intervals.
- * @param {Connection} connection
- * @param {Target} target
- * @param {LinkRequest} request
- * @returns {Promise<Link>}
- */
-export function openLink(connection: Connection, target: Target, request: LinkRequest): Promise<Link>;
-/**
- * Yields the frames of a link until it fails. If the cause persists, the next connection throws it.
- * @param {Connection} connection
- * @param {Link} link
- */
-export function watchLink(connection: Connection, { server, frames, controller, isBrief }: Link): AsyncGenerator<Frame[], void, unknown>;
+import type { Connection, Target } from "./connection.js";
+import type { Frame, Frames } from "./streams.js";
 export type LinkRequest = {
     topic: string;
     position: {
@@ -42,7 +29,18 @@ export type Link = {
      */
     isBrief: boolean;
 };
-import type { Connection } from "./connection.js";
-import type { Target } from "./connection.js";
-import type { Frame } from "./streams.js";
-import type { Frames } from "./streams.js";
+/**
+ * Opens an event stream, which reports its errors and its start. A page then moves to a WebSocket, which is exempt
+ * from the browser's limit of connections. If it cannot, and has no free slot, it reconnects at intervals.
+ * @param {Connection} connection
+ * @param {Target} target
+ * @param {LinkRequest} request
+ * @returns {Promise<Link>}
+ */
+export declare function openLink(connection: Connection, target: Target, request: LinkRequest): Promise<Link>;
+/**
+ * Yields the frames of a link until it fails. If the cause persists, the next connection throws it.
+ * @param {Connection} connection
+ * @param {Link} link
+ */
+export declare function watchLink(connection: Connection, { server, frames, controller, isBrief }: Link): AsyncGenerator<Frame[], void, unknown>;

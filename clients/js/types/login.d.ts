@@ -1,5 +1,11 @@
+export type LoginOptions = {
+    token?: string | (() => string | Promise<string>);
+    user?: string;
+    password?: string;
+};
 /** The credentials of a client. Concurrent requests share one call of the token function. */
-export class Login {
+export declare class Login {
+    #private;
     /** @param {LoginOptions} options */
     constructor({ token, user, password }: LoginOptions);
     /** Returns the value of the header `authorization`, which is empty without a login. */
@@ -9,10 +15,4 @@ export class Login {
      * @param {string} refused
      */
     invalidate(refused: string): void;
-    #private;
 }
-export type LoginOptions = {
-    token?: string | (() => string | Promise<string>);
-    user?: string;
-    password?: string;
-};

@@ -1,17 +1,8 @@
+import type { Connection } from "./connection.js";
+import type { Lifecycle } from "./lifecycle.js";
 /** Publishes many messages to one topic. Messages with the same key, or in the same partition, keep their order. */
-export class Producer {
-    /**
-     * The producers that have unconfirmed messages.
-     * @type {Set<Producer>}
-     */
-    static "__#private@#busy": Set<Producer>;
-    /**
-     * Flushes the producers of a client.
-     * @param {Connection} connection
-     * @internal
-     */
-    static flushAll(connection: Connection): Promise<void>;
-    static "__#private@#reportAtExit"(): void;
+export declare class Producer {
+    #private;
     /**
      * @param {Connection} connection
      * @param {Lifecycle} lifecycle
@@ -19,6 +10,12 @@ export class Producer {
      * @param {AbortSignal} [signal]
      */
     constructor(connection: Connection, lifecycle: Lifecycle, topic: string, signal?: AbortSignal);
+    /**
+     * Flushes the producers of a client.
+     * @param {Connection} connection
+     * @internal
+     */
+    static flushAll(connection: Connection): Promise<void>;
     /**
      * Adds a message to the buffer, and waits while that is full. A message that the topic refuses fails alone, in `flush`.
      * After any other failure, this throws until `flush` has thrown too.
@@ -30,7 +27,4 @@ export class Producer {
     flush(): Promise<void>;
     /** Flushes, and refuses further messages. */
     close(): Promise<void>;
-    #private;
 }
-import type { Connection } from "./connection.js";
-import type { Lifecycle } from "./lifecycle.js";

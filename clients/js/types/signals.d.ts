@@ -1,22 +1,24 @@
+/** The longest delay of `setTimeout`, which treats a longer one as zero. */
+export declare const TIMER_MAX_MS: number;
 /**
  * Calls `listener` once `signal` is aborted. Returns a function that removes it.
  * @param {AbortSignal | undefined} signal
  * @param {() => void} listener
  * @returns {() => void}
  */
-export function onAbort(signal: AbortSignal | undefined, listener: () => void): () => void;
+export declare function onAbort(signal: AbortSignal | undefined, listener: () => void): () => void;
 /**
  * Returns a controller that is aborted together with `signal`. Abort it after use.
  * @param {AbortSignal} [signal]
  */
-export function childOf(signal?: AbortSignal): AbortController;
+export declare function childOf(signal?: AbortSignal): AbortController;
 /**
  * Waits for `ms`, or until `signal` is aborted.
  * @param {number} ms
  * @param {AbortSignal} [signal]
  * @returns {Promise<void>}
  */
-export function sleep(ms: number, signal?: AbortSignal): Promise<void>;
+export declare function sleep(ms: number, signal?: AbortSignal): Promise<void>;
 /**
  * Awaits `promise`, or throws the reason of `signal`.
  * @template T
@@ -24,12 +26,10 @@ export function sleep(ms: number, signal?: AbortSignal): Promise<void>;
  * @param {AbortSignal} [signal]
  * @returns {Promise<T>}
  */
-export function unlessAborted<T>(promise: Promise<T>, signal?: AbortSignal): Promise<T>;
+export declare function unlessAborted<T>(promise: Promise<T>, signal?: AbortSignal): Promise<T>;
 /**
  * Runs `task` after every pause of `intervalMs`. The returned function cancels that, and waits for a running task.
  * @param {number} intervalMs
  * @param {(cancelled: AbortSignal) => Promise<void>} task must not throw
  */
-export function repeat(intervalMs: number, task: (cancelled: AbortSignal) => Promise<void>): () => Promise<void>;
-/** The longest delay of `setTimeout`, which treats a longer one as zero. */
-export const TIMER_MAX_MS: number;
+export declare function repeat(intervalMs: number, task: (cancelled: AbortSignal) => Promise<void>): () => Promise<void>;

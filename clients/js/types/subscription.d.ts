@@ -1,5 +1,58 @@
+import { Message } from "./message.js";
+import type { Connection } from "./connection.js";
+import type { Gap } from "./message.js";
+export type SubscribeOptions = {
+    /**
+     * `"latest"` (the default), `"earliest"`, `"last:50"`,
+     * `"last-per-key"`, an offset, an age such as `"1h"`, or a time.
+     */
+    start?: string | number | Date;
+    /**
+     * The cursor of a message, to continue after it. It overrides `start`.
+     */
+    cursor?: string | null;
+    /**
+     * Ends at the present, instead of waiting for more.
+     */
+    until?: "end";
+    /**
+     * Reads only the messages with this key.
+     */
+    key?: import("./message.js").Key;
+    /**
+     * Reads only the messages whose key begins with this text.
+     */
+    keyPrefix?: string;
+    /**
+     * Throws a `TimeoutError` after waiting this long for a message.
+     */
+    timeoutMs?: number;
+    /**
+     * Gets the offsets that were deleted or damaged before they were read.
+     */
+    onGap?: (gap: Gap) => unknown;
+    /**
+     * Ends the subscription, which throws the signal's reason.
+     */
+    signal?: AbortSignal;
+};
+export type Page = {
+    records: import("./message.js").WireRecord[];
+    cursor: string;
+};
+export type SubscriptionMessage = Message & {
+    cursor: string;
+};
 /** An async iterator of messages. Leaving a `for await` loop closes it. */
-export class Subscription {
+export declare class Subscription {
+    #private;
+    /**
+     * @private
+     * @param {Connection} connection
+     * @param {string} topic
+     * @param {SubscribeOptions} options
+     */
+    private constructor();
     /**
      * Returns a subscription whose position is fixed.
      * @param {Connection} connection
@@ -8,13 +61,6 @@ export class Subscription {
      * @param {AbortSignal} [closed] Closes the subscription.
      */
     static open(connection: Connection, topic: string, options: SubscribeOptions, closed?: AbortSignal): Promise<Subscription>;
-    /**
-     * @private
-     * @param {Connection} connection
-     * @param {string} topic
-     * @param {SubscribeOptions} options
-     */
-    private constructor();
     /** The position after the last message that was returned, or else the start. */
     get cursor(): string;
     /**
@@ -29,51 +75,6 @@ export class Subscription {
     /** @returns {Promise<IteratorResult<SubscriptionMessage, void>>} */
     return(): Promise<IteratorResult<SubscriptionMessage, void>>;
     [Symbol.asyncIterator](): this;
-    #private;
 }
-export function startText(start: string | number | Date | undefined): string | undefined;
-export type SubscribeOptions = {
-    /**
-     * `"latest"` (the default), `"earliest"`, `"last:50"`,
-     * `"last-per-key"`, an offset, an age such as `"1h"`, or a time.
-     */
-    start?: string | number | Date | undefined;
-    /**
-     * The cursor of a message, to continue after it. It overrides `start`.
-     */
-    cursor?: string | null | undefined;
-    /**
-     * Ends at the present, instead of waiting for more.
-     */
-    until?: "end" | undefined;
-    /**
-     * Reads only the messages with this key.
-     */
-    key?: import("./message.js").Key | undefined;
-    /**
-     * Reads only the messages whose key begins with this text.
-     */
-    keyPrefix?: string | undefined;
-    /**
-     * Throws a `TimeoutError` after waiting this long for a message.
-     */
-    timeoutMs?: number | undefined;
-    /**
-     * Gets the offsets that were deleted or damaged before they were read.
-     */
-    onGap?: ((gap: Gap) => unknown) | undefined;
-    /**
-     * Ends the subscription, which throws the signal's reason.
-     */
-    signal?: AbortSignal | undefined;
-};
-export type Page = {
-    records: import("./message.js").WireRecord[];
-    cursor: string;
-};
-export type SubscriptionMessage = Message & {
-    cursor: string;
-};
-import { Message } from "./message.js";
-import type { Connection } from "./connection.js";
-import type { Gap } from "./message.js";
+/** @param {string | number | Date | undefined} start */
+export declare const startText: (start: string | number | Date | undefined) => string | undefined;

@@ -1,3 +1,15 @@
+import type { Connection } from "./connection.js";
+export type TopicOptions = {
+    mode?: "leader" | "gossip";
+    partitions?: number;
+    replicationFactor?: number;
+    retentionMs?: number;
+    /**
+     * The other settings of the HTTP API, such as `{cleanup: "compact"}`.
+     */
+    config?: Record<string, unknown>;
+    signal?: AbortSignal;
+};
 /** @import { Connection } from "./connection.js" */
 /**
  * @typedef {object} TopicOptions
@@ -14,16 +26,4 @@
  * @param {TopicOptions} options
  * @param {number} [retryForMs]
  */
-export function createTopic(connection: Connection, name: string, options: TopicOptions, retryForMs?: number): Promise<boolean>;
-export type TopicOptions = {
-    mode?: "gossip" | "leader" | undefined;
-    partitions?: number | undefined;
-    replicationFactor?: number | undefined;
-    retentionMs?: number | undefined;
-    /**
-     * The other settings of the HTTP API, such as `{cleanup: "compact"}`.
-     */
-    config?: Record<string, unknown> | undefined;
-    signal?: AbortSignal | undefined;
-};
-import type { Connection } from "./connection.js";
+export declare function createTopic(connection: Connection, name: string, options: TopicOptions, retryForMs?: number): Promise<boolean>;

@@ -1,3 +1,18 @@
+import type { Connection } from "./connection.js";
+import type { Message, MessageOptions } from "./message.js";
+export type Input = {
+    ack?: {
+        group: string;
+        lease: string;
+    };
+    prepareCommit?: () => Promise<{
+        group: string;
+        from: string;
+        cursor: string;
+    }>;
+    onCommitted: () => void;
+    onFailed?: (error: unknown) => void;
+};
 /** @import { Connection } from "./connection.js" */
 /** @import { Message, MessageOptions } from "./message.js" */
 /**
@@ -12,9 +27,10 @@
  * The messages that handlers have received.
  * @type {WeakMap<Message, Input>}
  */
-export const inputs: WeakMap<Message, Input>;
+export declare const inputs: WeakMap<Message, Input>;
 /** Collects messages and their input. All of it takes effect, or nothing. */
-export class Transaction {
+export declare class Transaction {
+    #private;
     /**
      * Runs `body`, and sends what it has collected.
      * @param {Connection} connection
@@ -42,24 +58,4 @@ export class Transaction {
      * @param {Message} message
      */
     commit(message: Message): void;
-    #private;
 }
-/**
- * The hooks through which a transaction acknowledges or commits a message of a worker or consumer.
- */
-export type Input = {
-    ack?: {
-        group: string;
-        lease: string;
-    } | undefined;
-    prepareCommit?: (() => Promise<{
-        group: string;
-        from: string;
-        cursor: string;
-    }>) | undefined;
-    onCommitted: () => void;
-    onFailed?: ((error: unknown) => void) | undefined;
-};
-import type { Message } from "./message.js";
-import type { MessageOptions } from "./message.js";
-import type { Connection } from "./connection.js";

@@ -1,4 +1,19 @@
-export class Writer {
+import type { EncodedMessage } from "./batch.js";
+import type { Connection } from "./connection.js";
+export type TopicInfo = {
+    id: string;
+    mode?: string;
+    partitions: number;
+    max_message_bytes: number;
+};
+export type Session = {
+    id: number;
+    epoch: number;
+    topic: TopicInfo;
+    sequences: number[];
+};
+export declare class Writer {
+    #private;
     /**
      * @param {Connection} connection
      * @param {string} topic
@@ -22,19 +37,4 @@ export class Writer {
      * @param {AbortSignal} [signal]
      */
     write(messages: EncodedMessage[], signal?: AbortSignal): Promise<void>;
-    #private;
 }
-export type TopicInfo = {
-    id: string;
-    mode?: string;
-    partitions: number;
-    max_message_bytes: number;
-};
-export type Session = {
-    id: number;
-    epoch: number;
-    topic: TopicInfo;
-    sequences: number[];
-};
-import type { EncodedMessage } from "./batch.js";
-import type { Connection } from "./connection.js";

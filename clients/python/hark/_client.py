@@ -3,7 +3,7 @@
 import functools
 import time
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Concatenate, Literal, ParamSpec, TypeVar
+from typing import Concatenate, Literal, Self
 
 from . import _replies as replies
 from ._errors import HarkError, InvalidError, is_interruption
@@ -24,10 +24,6 @@ from ._topics import create_topic, creation
 from ._transactions import AsyncTransaction, Transaction
 from ._transport import Json, Transport, TransportOptions, milliseconds, time_limit
 from ._values import Headers, Key, Serializer, key_fields, message_fields, serialize, to_json_text
-
-P = ParamSpec("P")
-R = TypeVar("R")
-T = TypeVar("T")
 
 
 class Client:
@@ -305,7 +301,7 @@ class AsyncHark(Client):
         """Stops the readers and waits for them, flushes the producers, and closes the connections. Later calls raise an error."""
         await self._close(None)
 
-    async def __aenter__(self) -> "AsyncHark":  # noqa: PYI034 - Self needs Python 3.11
+    async def __aenter__(self) -> Self:
         self._lifecycle.reopen()
         return self
 
@@ -313,7 +309,9 @@ class AsyncHark(Client):
         await self._close(cause)
 
 
-def _blocking(method: Callable[Concatenate[Client, P], R], finish: Callable[[R], T]) -> Callable[Concatenate[Client, P], T]:
+def _blocking[**P, R, T](
+    method: Callable[Concatenate[Client, P], R], finish: Callable[[R], T]
+) -> Callable[Concatenate[Client, P], T]:
     """Derives a method of `Hark`, with the parameters and the description of the original."""
 
     @functools.wraps(method)
@@ -346,7 +344,7 @@ class Hark(Client):
         self._lifecycle.check_open()
         return Transaction(self._transport, self._serializer, id)
 
-    def __enter__(self) -> "Hark":  # noqa: PYI034 - Self needs Python 3.11
+    def __enter__(self) -> Self:
         self._lifecycle.reopen()
         return self
 

@@ -12,7 +12,7 @@ class HarkError(Exception):
         self.code = code
         self.message = message
 
-    def __reduce__(self) -> tuple[type["HarkError"], tuple[str, str]]:
+    def __reduce__(self) -> tuple[type[HarkError], tuple[str, str]]:
         return type(self), (self.code, self.message)
 
 

@@ -87,7 +87,7 @@ class Cursor:
     tail: bytes = b""
 
     @staticmethod
-    def parse(text: str) -> "Cursor | None":
+    def parse(text: str) -> Cursor | None:
         """Decodes a cursor that a node has sent. Returns None if its version is unknown."""
         data = base64.urlsafe_b64decode(text + "==")
         if data[0] in (_ONE_TOPIC, _ONE_TOPIC_IN_RUNS, _SNAPSHOT):

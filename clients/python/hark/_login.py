@@ -62,5 +62,5 @@ def _expiry(token: str) -> float:
     """Returns the claim `exp` of a JWT. Other tokens are renewed when a node refuses them."""
     try:
         return float(json.loads(base64.urlsafe_b64decode(token.split(".")[1] + "=="))["exp"])
-    except (ValueError, LookupError, TypeError):
+    except ValueError, LookupError, TypeError:
         return math.inf

@@ -29,7 +29,7 @@ class Receipt:
     copies: int | None = None
 
     @staticmethod
-    def _parse(answer: Json) -> "Receipt":
+    def _parse(answer: Json) -> Receipt:
         # The constructor of a frozen class takes ten times as long.
         receipt = object.__new__(Receipt)
         receipt.__dict__.update(answer)

@@ -17,7 +17,7 @@ BUFFER_BYTES = 8 << 20
 # The memory of a record beyond its fields.
 RECORD_MEMORY_BYTES = 150
 
-_outboxes: "WeakValueDictionary[int, Outbox]" = WeakValueDictionary()
+_outboxes: WeakValueDictionary[int, Outbox] = WeakValueDictionary()
 
 
 class Outbox:

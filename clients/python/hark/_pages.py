@@ -38,7 +38,7 @@ class Page:
         self._walk = walk
         return cursor
 
-    def _start_walk(self) -> "Walk | None":
+    def _start_walk(self) -> Walk | None:
         if (cursor := Cursor.parse(self.cursor)) is None:
             return None
         prefixes = {name: bytes.fromhex(it[:16]) for name, it in self._topic_ids.items()}

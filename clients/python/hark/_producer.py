@@ -2,6 +2,7 @@
 
 import os
 import sys
+from typing import Self
 
 from . import _formats as formats
 from ._errors import InvalidError
@@ -47,7 +48,7 @@ class AsyncProducer:
         """Flushes, and refuses further messages."""
         await self.__aexit__(None, None, None)
 
-    async def __aenter__(self) -> "AsyncProducer":  # noqa: PYI034 - Self needs Python 3.11
+    async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, kind: object, cause: BaseException | None, traceback: object) -> None:
@@ -116,7 +117,7 @@ class Producer:
         """Flushes, and refuses further messages."""
         run(self._producer.close())
 
-    def __enter__(self) -> "Producer":  # noqa: PYI034 - Self needs Python 3.11
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, kind: object, cause: BaseException | None, traceback: object) -> None:

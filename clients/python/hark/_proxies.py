@@ -5,6 +5,7 @@ import ipaddress
 import struct
 from contextlib import suppress
 from urllib.parse import unquote, urlsplit
+lazy from urllib.request import getproxies
 
 from ._errors import InvalidError
 from ._http import Connection
@@ -19,7 +20,7 @@ class Proxy:
             usual_port = USUAL_PORTS[url.scheme]
             self.port = url.port or usual_port
             self.host = (url.hostname or "").encode("idna").decode()
-        except (ValueError, KeyError):
+        except ValueError, KeyError:
             self.host = ""
         if not self.host:
             # The text is left out, because it may have a password.
@@ -75,9 +76,6 @@ def choose_proxy(option: str | bool, scheme: str, host: str, port: int) -> Proxy
         return Proxy(option)
     if not option or any(_matches(it, host, port) for it in ("localhost", "127.0.0.0/8", "::1")):
         return None
-
-    # This import takes longer than all others together.
-    from urllib.request import getproxies
 
     settings = getproxies()
     text = settings.get(scheme) or settings.get("all")

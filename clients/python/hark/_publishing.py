@@ -44,7 +44,7 @@ class Publisher:
         finally:
             self._in_flight -= 1
 
-    def _join(self, topic: str, body: bytes) -> "asyncio.Future[Json | None]":
+    def _join(self, topic: str, body: bytes) -> asyncio.Future[Json | None]:
         """Adds a message to the round that leaves in the next turn of the event loop."""
         loop = asyncio.get_running_loop()
         receipt: asyncio.Future[Json | None] = loop.create_future()

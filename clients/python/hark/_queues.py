@@ -184,7 +184,7 @@ class Worker:
         except Reject as error:
             self._leases.decide(job, "/reject", {"reason": _end_of(str(error))})
             return False
-        except (KeyboardInterrupt, SystemExit, GeneratorExit, asyncio.CancelledError):
+        except KeyboardInterrupt, SystemExit, GeneratorExit, asyncio.CancelledError:
             raise
         except BaseException as error:
             log.warning("attempt %d of %s/%d@%d failed", job.attempt, job.topic, job.partition, job.offset, exc_info=True)

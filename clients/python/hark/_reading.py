@@ -5,7 +5,7 @@ import time
 from collections import deque
 from collections.abc import Callable, Generator, Sequence
 from dataclasses import dataclass
-from typing import Any, Literal
+from typing import Any, Literal, Self
 
 from ._ends import ReadGoal
 from ._errors import InvalidError, TimedOutError, UnavailableError
@@ -135,16 +135,16 @@ class AsyncSubscription:
         self._messages.clear()
         return messages
 
-    def __await__(self) -> Generator[Any, None, "AsyncSubscription"]:
+    def __await__(self) -> Generator[Any, None, Self]:
         return self._open().__await__()
 
-    async def __aenter__(self) -> "AsyncSubscription":  # noqa: PYI034 - Self needs Python 3.11
+    async def __aenter__(self) -> Self:
         return await self
 
     async def __aexit__(self, *error: object) -> None:
         pass
 
-    def __aiter__(self) -> "AsyncSubscription":
+    def __aiter__(self) -> Self:
         return self
 
     async def __anext__(self) -> Message:
@@ -163,7 +163,7 @@ class AsyncSubscription:
             raise _stopped_early()
         raise StopAsyncIteration
 
-    async def _open(self) -> "AsyncSubscription":
+    async def _open(self) -> Self:
         """Fixes the position. The end of a partition is known only while it has a leader."""
         deadline = deadline_in(self._transport.retry_for)
         while self._page is None:
@@ -276,7 +276,7 @@ class Subscription:
         """Returns all messages up to the present. With "last-per-key", they are the state. Iterating continues after them."""
         return run(self._messages.snapshot())
 
-    def __iter__(self) -> "Subscription":
+    def __iter__(self) -> Subscription:
         return self
 
     def __next__(self) -> Message:

@@ -10,17 +10,15 @@ import logging
 import os
 import threading
 from collections.abc import AsyncIterator, Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from ._pool import Pool
 from ._sockets import AsyncStream, BlockingStream
 
-T = TypeVar("T")
-
 log = logging.getLogger("hark")
 
 
-def run(work: Coroutine[Any, Any, T]) -> T:
+def run[T](work: Coroutine[Any, Any, T]) -> T:
     """Runs a coroutine of the blocking runtime."""
     try:
         work.send(None)
@@ -123,7 +121,6 @@ class AsyncRuntime:
         async def wait(self, seconds: float | None) -> bool:
             if not self._is_set:
                 self._future = self._future or asyncio.get_running_loop().create_future()
-                # Before Python 3.12, `wait_for` can swallow a cancellation.
                 await asyncio.wait([self._future], timeout=seconds)
             return self._is_set
 
@@ -181,8 +178,8 @@ class AsyncRuntime:
         try:
             return await result if result is not None and inspect.isawaitable(result) else result
         except asyncio.CancelledError as error:
-            # Awaiting another, cancelled task raises this too. Python 3.10 cannot tell the two cases apart.
-            if getattr(asyncio.current_task(), "cancelling", lambda: True)():
+            # Awaiting another, cancelled task raises this too.
+            if (task := asyncio.current_task()) and task.cancelling():
                 raise
             raise RuntimeError(f"{function!r} awaited something that was cancelled") from error
 

@@ -81,17 +81,9 @@ class AsyncStream(asyncio.Protocol):
 
     @staticmethod
     async def connect(host: str, port: int, timeout: float) -> Stream:
-        connecting = asyncio.create_task(asyncio.get_running_loop().create_connection(AsyncStream, host, port))
-        try:
-            # Before Python 3.12, `wait_for` can swallow a cancellation.
-            await asyncio.wait([connecting], timeout=timeout)
-            if not connecting.done():
-                raise TimeoutError("timed out")
-        except BaseException:
-            connecting.cancel()
-            connecting.add_done_callback(_discard_connection)
-            raise
-        return connecting.result()[1]
+        async with asyncio.timeout(timeout):
+            _, stream = await asyncio.get_running_loop().create_connection(AsyncStream, host, port)
+        return stream
 
     async def write(self, data: bytes, timeout: float) -> None:
         if self._has_ended:
@@ -161,8 +153,3 @@ class AsyncStream(asyncio.Protocol):
     def _wake(self) -> None:
         if self._waiter and not self._waiter.done():
             self._waiter.set_result(None)
-
-
-def _discard_connection(connecting: "asyncio.Task[tuple[asyncio.Transport, AsyncStream]]") -> None:
-    if not connecting.cancelled() and connecting.exception() is None:
-        connecting.result()[1].close()

@@ -1,5 +1,7 @@
 """Transactions, each stored once however often it is retried."""
 
+from typing import Self
+
 from ._errors import AuthError, InvalidError, NotFoundError
 from ._messages import Job, Message, Receipt
 from ._publishing import new_id
@@ -66,7 +68,7 @@ class TransactionBuilder:
 
 
 class AsyncTransaction(TransactionBuilder):
-    async def __aenter__(self) -> "AsyncTransaction":  # noqa: PYI034 - Self needs Python 3.11
+    async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, kind: object, error: BaseException | None, traceback: object) -> None:
@@ -75,7 +77,7 @@ class AsyncTransaction(TransactionBuilder):
 
 
 class Transaction(TransactionBuilder):
-    def __enter__(self) -> "Transaction":  # noqa: PYI034 - Self needs Python 3.11
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(self, kind: object, error: BaseException | None, traceback: object) -> None:

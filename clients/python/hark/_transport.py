@@ -198,7 +198,7 @@ class Transport:
                 return answer
             code = answer["error"]["code"]
             message = answer["error"]["message"]
-        except (ValueError, LookupError, TypeError):
+        except ValueError, LookupError, TypeError:
             code = "invalid_response"
             message = f"{server} sent status {status} and {response.body[:200].decode(errors='replace')!r}"
             # If a node has responded before, the addresses are right. Such a page then comes from a proxy whose node is down.

@@ -22,7 +22,7 @@ PYTHON = ["env", f"PYTHONPATH={ROOT / 'clients/python'}", sys.executable]
 class Operation:
     """A command that a driver runs, and its events so far."""
 
-    def __init__(self, driver: "Driver", number: int, label: str) -> None:
+    def __init__(self, driver: Driver, number: int, label: str) -> None:
         self._driver = driver
         self._number = number
         self._label = label
@@ -50,7 +50,7 @@ class Operation:
         self.until(f"{count} of {kind}", lambda: len(self.events(kind)) >= count)
         return self.events(kind)
 
-    def done(self) -> "Operation":
+    def done(self) -> Operation:
         self.wait("done")
         return self
 
@@ -62,7 +62,7 @@ class Operation:
         if not self._has_ended():
             self._driver.write({"id": 0, "op": "stop", "target": self._number})
 
-    def stop(self) -> "Operation":
+    def stop(self) -> Operation:
         self.request_stop()
         return self.done()
 

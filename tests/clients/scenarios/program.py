@@ -31,7 +31,7 @@ class Program:
         expect(self.lines[self._checked :][:1], [line], f"the output, after the errors {self._errors()}")
         self._checked += 1
 
-    def ends(self, status: int = 0) -> "Program":
+    def ends(self, status: int = 0) -> Program:
         """Closes the input, and waits for the end."""
         assert self.process.stdin
         self.process.stdin.close()

@@ -200,7 +200,7 @@ def start_worker(
     address: str,
     converter: str = "storage.StringConverter",
     libraries: str = "connect",
-) -> "subprocess.Popen[str]":
+) -> subprocess.Popen[str]:
     settings: dict[str, object] = {
         "bootstrap.servers": cluster.servers,
         "group.id": "connect",
@@ -259,7 +259,7 @@ def mirror_maker(world: KafkaWorld) -> None:
     expect(sorted(consumer.stop().values()), sorted(values_of(pending)), "messages after the migration")
 
 
-def start_kafka(world: KafkaWorld) -> tuple[str, "subprocess.Popen[str]"]:
+def start_kafka(world: KafkaWorld) -> tuple[str, subprocess.Popen[str]]:
     address, controller = free_address(), free_address()
     settings: dict[str, object] = {
         "process.roles": "broker,controller",

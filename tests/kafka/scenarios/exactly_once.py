@@ -40,7 +40,7 @@ def quix_streams(world: KafkaWorld) -> None:
 def count_through_kills(
     world: KafkaWorld,
     cluster: Cluster,
-    start: Callable[[], "subprocess.Popen[str]"],
+    start: Callable[[], subprocess.Popen[str]],
     words: Callable[[str, str], Iterable[str]],
     victims: list[Node],
 ) -> None:
@@ -87,7 +87,7 @@ def counts_of(cluster: Cluster) -> dict[str, list[int]]:
     return counts
 
 
-def kill_in_transaction(cluster: Cluster, application: "subprocess.Popen[str]", topic: str) -> None:
+def kill_in_transaction(cluster: Cluster, application: subprocess.Popen[str], topic: str) -> None:
     """Kills the program at a moment when it has written uncommitted messages. The topic has no aborted ones so far."""
 
     def pause_and_check() -> None:
@@ -125,7 +125,7 @@ def copy_through_restores(world: KafkaWorld, cluster: Cluster, naming: str) -> N
     directory.mkdir()
     load = Load(world.driver("franz-go").start("produce", cluster.servers, source), "event")
 
-    def start() -> "subprocess.Popen[str]":
+    def start() -> subprocess.Popen[str]:
         command = program(
             "FlinkCopy", cluster.servers, source, sink, naming, directory, *newest_checkpoint(directory), libraries="flink"
         )

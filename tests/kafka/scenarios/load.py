@@ -5,12 +5,9 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Iterable
-from typing import TypeVar
 
 from tests.harktest.kafka_drivers import Job, Message, Position
 from tests.harktest.waiting import eventually, expect, expect_none
-
-T = TypeVar("T")
 
 # Enough for the partitioner of each client to use each of six partitions.
 KEYS = 24
@@ -26,7 +23,7 @@ def values_of(sent: Iterable[Message]) -> list[str]:
     return [message.value for message in sent]
 
 
-def repeated(values: Iterable[T]) -> list[T]:
+def repeated[T](values: Iterable[T]) -> list[T]:
     return [value for value, count in Counter(values).items() if count > 1]
 
 

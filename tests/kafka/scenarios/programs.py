@@ -46,12 +46,12 @@ def through_changes(cluster: Cluster, topic: str, changes: list[str], publish_an
             raise Failure(f"after {change!r}: {error}") from None
 
 
-def start_script(world: KafkaWorld, name: str, *arguments: str | Path) -> "subprocess.Popen[str]":
+def start_script(world: KafkaWorld, name: str, *arguments: str | Path) -> subprocess.Popen[str]:
     command = [*NICE, INSTALLED / "programs/bin/python", ROOT / f"tests/kafka/programs/{name}.py", *arguments]
     return processes.start(command, world.directory / f"{name}.log")
 
 
-def expect_running(process: "subprocess.Popen[str]") -> None:
+def expect_running(process: subprocess.Popen[str]) -> None:
     if process.poll() is not None:
         raise Failure(f"the program has exited with {process.returncode}")
 

@@ -2,13 +2,10 @@
 
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import TypeVar
 
 from tests.harktest.kafka_drivers import CLIENTS, Driver, Job
 from tests.harktest.suite import Suite
 from tests.harktest.world import World
-
-F = TypeVar("F", bound=Callable[..., None])
 
 ALL_CLIENTS = [it.name for it in CLIENTS]
 
@@ -33,7 +30,7 @@ SUITE = Suite(
 )
 
 
-def scenario(*, slow: bool = False) -> Callable[[F], F]:
+def scenario[F: Callable[..., None]](*, slow: bool = False) -> Callable[[F], F]:
     """Declares a function that takes a `KafkaWorld`."""
 
     def declare(function: F) -> F:
@@ -43,7 +40,9 @@ def scenario(*, slow: bool = False) -> Callable[[F], F]:
     return declare
 
 
-def for_each(clients: Iterable[str], *, usually: Iterable[str] = ALL_CLIENTS, **arguments: str) -> Callable[[F], F]:
+def for_each[F: Callable[..., None]](
+    clients: Iterable[str], *, usually: Iterable[str] = ALL_CLIENTS, **arguments: str
+) -> Callable[[F], F]:
     """Declares a function that takes a `KafkaWorld`, a `client` and these arguments.
 
     The clients that are not in `usually` run it only in a thorough run.

@@ -9,7 +9,7 @@ const messages = on(/** @type {import("node:events").EventEmitter} */ (/** @type
 await client.subscribeAsync(name, { qos: 2 });
 for (const qos of /** @type {const} */ ([0, 1, 2])) {
 	await client.publishAsync(name, `sent with ${qos}`, { qos });
-	const [topic, payload, packet] = (await messages.next()).value;
+	const [topic, payload, packet] = (await messages.next()).value ?? [];
 	console.log(`${topic} ${packet.qos} ${payload}`);
 }
 await client.endAsync();

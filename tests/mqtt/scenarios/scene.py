@@ -8,7 +8,7 @@ from collections.abc import Callable
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 from tests.harktest import processes
 from tests.harktest.cluster import Cluster, SingleNode
@@ -36,10 +36,10 @@ SUITE = Suite(
     longest_first=["sites", "states", "outages", "convergence", "monitoring", "backups", "crashes", "wills", "sessions"],
 )
 
-F = TypeVar("F", bound=Callable[..., None])
 
-
-def scenario(group: str, *versions: int, label: str = "", slow: bool = False, **arguments: object) -> Callable[[F], F]:
+def scenario[F: Callable[..., None]](
+    group: str, *versions: int, label: str = "", slow: bool = False, **arguments: object
+) -> Callable[[F], F]:
     """Declares a function that takes a `Scene` and these arguments, once for each version of the protocol.
 
     Without versions, its clients use version 5. The group becomes a mark of pytest. The scenario's name shows the label, or
@@ -58,7 +58,7 @@ def scenario(group: str, *versions: int, label: str = "", slow: bool = False, **
     return declare
 
 
-def _run(body: Callable[["Scene"], None], name: str, version: int, servers: Servers) -> None:
+def _run(body: Callable[[Scene], None], name: str, version: int, servers: Servers) -> None:
     with Scene(servers, name, version) as scene:
         body(scene)
 
@@ -134,7 +134,7 @@ class Scene(ExitStack):
     def file(self, suffix: str) -> Path:
         return self.servers.directory / f"{self._label}{suffix}"
 
-    def start(self, command: Command) -> "subprocess.Popen[str]":
+    def start(self, command: Command) -> subprocess.Popen[str]:
         """Starts a program whose output goes to `file(".log")`."""
         process = processes.start(command, self.file(".log"))
         self.callback(processes.kill, process)

@@ -51,7 +51,7 @@ class Job:
         with _output:
             print(line, flush=True)
 
-    def run(self, command: Callable[["Job"], None]) -> None:
+    def run(self, command: Callable[[Job], None]) -> None:
         try:
             command(self)
         except Exception as error:  # noqa: BLE001 - the scenario decides whether an error was expected

@@ -88,7 +88,7 @@ def transact(job: Job) -> None:
                     producer.abort_transaction()
 
 
-def admin_of(job: Job) -> "closing[KafkaAdminClient]":
+def admin_of(job: Job) -> closing[KafkaAdminClient]:
     return closing(KafkaAdminClient(**connection_settings(job)))
 
 

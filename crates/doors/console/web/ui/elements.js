@@ -7,7 +7,7 @@ import { duration } from "../text/units.js";
 import { h } from "../vendor/preact.js";
 import { ICONS } from "./icons.js";
 
-/** @type {Record<Tone, keyof ICONS>} */
+/** @type {Record<Tone, keyof typeof ICONS>} */
 const TONE_ICONS = { good: "check", info: "info", warn: "alert", bad: "alert" };
 
 /** @param {string} classes @param {Child[]} children */
@@ -34,7 +34,7 @@ export function lines(text) {
 /** @param {string} href @param {Child[]} children */
 export const link = (href, ...children) => h("a", { href }, ...children);
 
-/** @param {keyof ICONS} name */
+/** @param {keyof typeof ICONS} name */
 export const icon = (name) =>
 	h("svg", { class: "icon", viewBox: "0 0 24 24", "aria-hidden": true }, h("path", { d: ICONS[name] }));
 
@@ -59,7 +59,7 @@ export const notice = (tone, title, ...details) =>
 		h("p", null, h("strong", null, title), " ", ...details),
 	);
 
-/** @param {keyof ICONS} symbol @param {string} title @param {Child} text @param {Child} [action] */
+/** @param {keyof typeof ICONS} symbol @param {string} title @param {Child} text @param {Child} [action] */
 export const empty = (symbol, title, text, action) =>
 	box("empty", icon(symbol), h("p", null, h("strong", null, title)), h("p", null, text), action);
 

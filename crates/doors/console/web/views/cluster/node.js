@@ -40,7 +40,7 @@ export function NodeCard({ node }) {
 	const { identity, stats, status } = useShared();
 	const label = useLabels();
 	const figures = stats?.nodes.find(({ id }) => id === node.id);
-	/** @type {(keyof ACTIONS)[]} */
+	/** @type {(keyof typeof ACTIONS)[]} */
 	const verbs = [
 		node.state === "draining" ? "activate" : "drain",
 		...(node.liveness === "down" || node.liveness === "away" ? /** @type {const} */ (["replace"]) : []),
@@ -94,7 +94,7 @@ export function NodeCard({ node }) {
 	);
 }
 
-/** @param {{node: Api.Node, verb: keyof ACTIONS}} props */
+/** @param {{node: Api.Node, verb: keyof typeof ACTIONS}} props */
 function Change({ node, verb }) {
 	const [acceptsLoss, setAcceptsLoss] = useState(false);
 	const { label, text } = ACTIONS[verb];

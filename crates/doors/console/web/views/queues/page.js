@@ -69,7 +69,7 @@ export function QueueDetails({ group, queue, tab, samples }) {
 
 /** @param {Api.Group} group @param {Api.Queue} queue */
 function figures({ name, oldest_unread: oldest }, queue) {
-	/** @param {keyof STATES} state @returns {[Child, Child]} */
+	/** @param {keyof typeof STATES} state @returns {[Child, Child]} */
 	const open = (state) => [STATES[state], link(href(["groups", name, "messages"], { state }), count(queue[state]))];
 	return definitions("figures dense", [
 		["Backlog", queue.backlog === null ? "unknown" : count(queue.backlog)],

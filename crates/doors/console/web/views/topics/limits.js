@@ -8,7 +8,7 @@ const NO_LIMIT = "no limit";
 
 export const POLICIES = { limits: "Delete at the limits", consumed: "Delete when consumed" };
 
-/** The hints of the settings whose meaning depends on the retention policy. @type {Record<keyof POLICIES, Record<string, string>>} */
+/** The hints of the settings whose meaning depends on the retention policy. @type {Record<keyof typeof POLICIES, Record<string, string>>} */
 export const POLICY_HINTS = {
 	limits: {
 		retention_policy: "Deletes old messages, read or not.",
