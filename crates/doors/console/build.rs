@@ -74,7 +74,8 @@ impl Script {
             let found = fs::canonicalize(&target);
             let number =
                 self.join(&found.map_err(|why| format!("{}: {why}", target.display()))?)?;
-            writeln!(body, "const {} = ${number};", names.replace(" as ", ": "))?;
+            let names = names.replace(" as ", ":").replace([' ', '\n'], "");
+            writeln!(body, "const{names}=${number};")?;
             source = rest;
         }
         for line in source.lines() {
@@ -88,7 +89,7 @@ impl Script {
             }
             writeln!(body, "{}", declaration.unwrap_or(line))?;
         }
-        writeln!(body, "return {{ {} }};", exports.join(", "))?;
+        writeln!(body, "return{{{}}};", exports.join(","))?;
         Ok(body)
     }
 }

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::lists::{LeaseResults, list};
 use crate::{ErrorBody, Receipt, ScheduleReceipt};
 
 /// The response to `POST /topics/{topic}/records?each=true`.
@@ -9,6 +10,7 @@ use crate::{ErrorBody, Receipt, ScheduleReceipt};
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct LineResults {
     /// One entry for each line that is not blank, in order.
+    #[serde(deserialize_with = "list::<LeaseResults, _, _>")]
     pub results: Vec<LineResult>,
 }
 

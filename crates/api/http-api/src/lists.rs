@@ -77,6 +77,7 @@ list_fields! {
     Publishers, "publishers", PUBLISHERS_REMEMBERED_MAX;
     Groups, "groups", GROUPS_MAX * NODES;
     Members, "members", NODES;
+    IdleWorkers, "idle_workers", NODES;
     Users, "users", 1 << 20;
     MqttBranches, "branches", 1 << 16;
     MqttSessions, "sessions", 1 << 16;

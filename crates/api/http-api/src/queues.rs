@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::RecordAnswer;
 use crate::admin::present;
-use crate::lists::{Messages, list};
+use crate::lists::{IdleWorkers, Messages, list};
 use crate::text::owned_text_or_null;
 
 /// A consumer group shares partitions among its members. A queue leases single messages to its workers.
@@ -125,6 +125,10 @@ pub struct QueueAnswer {
     pub failed: u64,
     /// The number of takes that wait for a message.
     pub waiting_takes: u64,
+    /// The `consumer` names of up to 100 of those takes. Omitted in lists, and if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(deserialize_with = "list::<IdleWorkers, _, _>")]
+    pub idle_workers: Vec<String>,
     /// True if `max_open` or the node's memory stops the queue from reading its topic.
     pub is_full: bool,
     pub totals: QueueTotalsAnswer,

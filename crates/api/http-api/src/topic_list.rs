@@ -25,6 +25,12 @@ pub struct TopicSummary {
     pub records: u64,
     /// The size on disk of the counted records.
     pub bytes: u64,
+    /// The time for which records are retained. Omitted if that is unlimited.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retention_ms: Option<u64>,
+    /// The number of bytes retained in each partition. Omitted if that is unlimited.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retention_bytes: Option<u64>,
     /// Partitions missing from the totals because their leaders do not respond.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(deserialize_with = "list::<UnavailableEntries, _, _>")]

@@ -70,7 +70,7 @@ pub use self::queues::*;
 pub use self::read::*;
 pub use self::routes::*;
 pub use self::scheduled::*;
-pub use self::search::{SearchFields, SearchFilter, TextSearch};
+pub use self::search::{MessageMatcher, SearchFields, SearchFilter, TextSearch};
 pub use self::settings::check_settings;
 pub use self::share::ReadAllowance;
 pub use self::share_groups::*;

@@ -1,4 +1,7 @@
-//! Searches records for a key, or case-insensitively for a text.
+//! Searches records for a key, case-insensitively for a text, or by a test of the caller.
+
+use std::fmt::Debug;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use model::Record;
@@ -8,10 +11,16 @@ use crate::KeyFilter;
 /// The bytes that are case-folded at once, so that searching a large value needs little memory.
 const CHUNK_BYTES: usize = 64 * 1024;
 
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone)]
 pub enum SearchFilter {
     Text(TextSearch),
     Key(KeyFilter),
+    Message(Arc<dyn MessageMatcher>),
+}
+
+/// A test of a message's contents. A door supplies it, because the broker knows no format of messages.
+pub trait MessageMatcher: Debug + Send + Sync {
+    fn matches(&self, message: &[u8]) -> bool;
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -48,6 +57,7 @@ impl SearchFilter {
         match self {
             Self::Text(search) => search.matches(record),
             Self::Key(filter) => filter.matches(record),
+            Self::Message(matcher) => record.value.as_ref().is_some_and(|it| matcher.matches(it)),
         }
     }
 }

@@ -112,7 +112,7 @@ fn check_queue(edge: EdgeRights<'_>, request: &QueueRequest) -> Verdict {
                 None => edge.check_every_topic(),
             }
         }
-        QueueRequest::Messages(_) => edge.check_every_topic(),
+        QueueRequest::Messages(_) | QueueRequest::IdleWorkers { .. } => edge.check_every_topic(),
         QueueRequest::Configure { .. }
         | QueueRequest::Redrive { .. }
         | QueueRequest::Discard { .. }

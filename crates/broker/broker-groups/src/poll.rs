@@ -131,12 +131,7 @@ impl Groups {
 
     /// Chooses the response that also carries the unavailable partitions, if there are any and all nodes can decode it.
     pub(crate) fn poll_response(&self, mut response: GroupPollResponse) -> GroupResponse {
-        let has_older_node = || {
-            let catalog = self.node.catalog();
-            let mut older = catalog.nodes_older_than(VERSION_OF_CONDITIONS);
-            older.next().is_some()
-        };
-        if response.polled.unavailable.is_empty() || has_older_node() {
+        if response.polled.unavailable.is_empty() || self.has_node_before(VERSION_OF_CONDITIONS) {
             return GroupResponse::Polled(response);
         }
 

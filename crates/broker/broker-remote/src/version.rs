@@ -74,6 +74,8 @@ pub const VERSION_OF_SESSION_GATHERING: u8 = 22;
 /// Adds conditional publishes, the barriers of lookups, and the unavailable partitions in the response to a group poll.
 /// Using them does not raise the cluster version.
 pub const VERSION_OF_CONDITIONS: u8 = 22;
+/// Adds the request for a queue's idle workers. Using it does not raise the cluster version.
+pub const VERSION_OF_IDLE_WORKERS: u8 = 22;
 
 #[derive(Debug)]
 pub enum Request {

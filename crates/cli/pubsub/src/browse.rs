@@ -48,13 +48,15 @@ pub struct BrowseArgs {
     /// Show only messages that contain this text, ignoring case.
     #[arg(long, env = "HARK_BROWSE_SEARCH", value_name = "TEXT")]
     search: Option<String>,
-    /// Search only these parts, separated by commas.
+    /// Search only these parts, separated by commas: key, headers, message.
+    ///
+    /// With exact-key, or the path of a JSON field such as .customer.id, that must equal the text.
     #[arg(
         long = "in",
         env = "HARK_BROWSE_IN",
         value_name = "PART",
         value_delimiter = ',',
-        value_parser = ["key", "headers", "message"],
+        value_parser = part,
         requires = "search"
     )]
     search_in: Vec<String>,
@@ -63,6 +65,13 @@ pub struct BrowseArgs {
     json: bool,
     #[command(flatten)]
     open: OpenArgs,
+}
+
+fn part(text: &str) -> Result<String, &'static str> {
+    if ["key", "headers", "message", "exact-key"].contains(&text) || text.starts_with('.') {
+        return Ok(text.to_owned());
+    }
+    Err("expected key, headers, message, exact-key, or a path such as .customer.id")
 }
 
 pub async fn run(args: BrowseArgs, mut context: Context) -> Outcome {

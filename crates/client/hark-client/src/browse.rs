@@ -18,7 +18,8 @@ pub struct BrowseOptions {
     pub partitions: Vec<u32>,
     /// The text to find, ignoring case.
     pub search: Option<String>,
-    /// The parts to search: `key`, `headers` or `message`. Empty means all.
+    /// The parts to search: `key`, `headers` or `message`. Empty means all. With `exact-key`, or the path of a JSON field
+    /// such as `.customer.id`, that must equal the text.
     pub search_in: Vec<String>,
     /// The maximum number of messages on the page, up to 1,000.
     pub max: Option<usize>,

@@ -138,7 +138,7 @@ scenario("a stuck group says why, and is reset to each kind of position", async 
 	await consume("workers", "jobs", 50);
 	await page.goto("/ui/");
 	await sees(page, "Group workers is 50 messages behind");
-	await follow(page, "Groups");
+	await follow(page, "Groups & queues");
 	await seesColumn(page, "Groups", "Oldest unread", ["3 h"]);
 	await seesColumn(page, "Groups", "State", ["no members"]);
 	await audit(page);

@@ -116,6 +116,26 @@ scenario("search finds keys, headers and bodies, and has an address", async (pag
 	assert.match(await shell(await page.getByRole("group", { name: "hark command" }).first().innerText()), /c NEEDLE/);
 });
 
+scenario("a search can ask for an exact key, or the value of a JSON field", async (page) => {
+	await createTopic("exact");
+	await publishMany("exact", 12, (n) => ({ key: `${n}`, message: `{"user":{"id":${11 - n}}}` }));
+	await page.goto("/ui/#/topics/exact?search=1");
+	await fill(page, { "Search in": "Exact key" });
+	await seesColumn(page, "Messages", "Key", ["1"]);
+	await fill(page, { "Search in": "JSON field" });
+	await fill(page, { "Field, such as user.id": "user.id" });
+	await seesColumn(page, "Messages", "Key", ["10"]);
+	await audit(page);
+});
+
+scenario("the list of topics shows their retention and their groups", async (page) => {
+	await api("POST /admin/topics", { name: "kept", config: { retention_ms: 3_600_000 } });
+	await api("POST /admin/groups", { name: "keeper", kind: "queue", topic: "kept" });
+	await page.goto("/ui/#/topics?q=kept");
+	await seesColumn(page, "Topics", "Retention", ["1h"]);
+	await seesColumn(page, "Topics", "Groups", ["1"]);
+});
+
 scenario("a jump lands on the displayed time, or on an offset", async (page) => {
 	await createTopic("timed");
 	await publishMany("timed", 10, (n) => ({ message: `${n}`, timestamp: Date.UTC(2026, 0, 31, 9, n) }));

@@ -50,6 +50,12 @@ pub(crate) fn group_named(in_path: String, in_query: Option<String>) -> Result<S
 pub(crate) async fn describe(door: Door, GroupParam(group): GroupParam) -> Reply {
     let mut answer = group_answer(door.client().group_report(&group).await?);
     answer.allowed = Some(allowed(door.client(), Resource::Group(&group)));
+
+    if let Some(queue) = answer.queue.as_mut().filter(|it| it.waiting_takes > 0) {
+        // The description is still useful without the names, for example if a fallback coordinator has given it.
+        let names = door.client().idle_workers(&group).await;
+        queue.idle_workers = names.unwrap_or_default();
+    }
     reply::ok(&answer)
 }
 

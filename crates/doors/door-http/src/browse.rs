@@ -1,7 +1,12 @@
 //! `/topics/{topic}/browse`: pages of a topic in either direction, searching, and following.
 
+mod json_field;
+
+use std::sync::Arc;
+
 use broker::{
-    BrowsePage, BrowseRequest, BrowsedRecord, ReadAllowance, ReadMode, SearchFields, SearchFilter,
+    BrowsePage, BrowseRequest, BrowsedRecord, KeyFilter, ReadAllowance, ReadMode, SearchFields,
+    SearchFilter,
 };
 use http_api::{
     BrowseAnswer, BrowsedRecordAnswer, Partitions, list_text_or_null, owned_text_or_null,
@@ -13,6 +18,7 @@ use model::{ErrorCode, STARTS, StartAt, Timestamp, TopicName, parse_start};
 use serde::Deserialize;
 use wire::cursor::{BrowseCursor, BrowseKind};
 
+use self::json_field::JsonField;
 use crate::convert::{gap_answer, unavailable};
 use crate::door::Door;
 use crate::error::HttpError;
@@ -44,7 +50,8 @@ pub struct BrowseQuery {
     partition: Option<String>,
     /// The text to find, ignoring case. It has at most 1024 bytes, and is not a regular expression.
     search: Option<String>,
-    /// The parts to search, separated by commas: `key`, `headers` and `message`. Defaults to all.
+    /// The parts to search, separated by commas: `key`, `headers` and `message`. Defaults to all. Instead, `exact-key` or
+    /// the path of a JSON field, such as `.customer.id`, finds the messages in which that equals the text.
     search_in: Option<String>,
     /// The maximum number of records. Values above 1000 count as 1000.
     #[cfg_attr(feature = "schema", schemars(range(min = 1), extend("default" = BROWSE_RECORDS_DEFAULT)))]
@@ -107,19 +114,11 @@ pub(crate) fn request(
     }
 
     let max_records = query.max.unwrap_or(BROWSE_RECORDS_DEFAULT);
-    let fields = query.search_in.as_deref().map(search_fields).transpose()?;
     Ok(BrowseRequest {
         topic,
         cursor: start(&query, now)?,
         partitions: query.partition.as_deref().map(partitions).transpose()?,
-        search: match query.search.filter(|text| !text.is_empty()) {
-            Some(text) if text.len() > SEARCH_BYTES_MAX => {
-                return Err(HttpError::invalid_query(format!(
-                    "'search' has at most {SEARCH_BYTES_MAX} bytes"
-                )));
-            }
-            text => text.map(|text| SearchFilter::new(&text, fields.unwrap_or(SearchFields::ALL))),
-        },
+        search: search(query.search, query.search_in.as_deref())?,
         max_records: max_records.min(BROWSE_RECORDS_MAX),
         max_bytes: ReadAllowance::default(),
         truncate: query.truncate,
@@ -199,6 +198,27 @@ fn parse_cursor(
     })
 }
 
+fn search(text: Option<String>, place: Option<&str>) -> Result<Option<SearchFilter>, HttpError> {
+    let text = text.unwrap_or_default();
+    if text.len().max(place.map_or(0, str::len)) > SEARCH_BYTES_MAX {
+        let why = format!("'search' and 'search_in' have at most {SEARCH_BYTES_MAX} bytes");
+        return Err(HttpError::invalid_query(why));
+    }
+
+    let filter = match place {
+        None => SearchFilter::new(&text, SearchFields::ALL),
+        Some("exact-key") => SearchFilter::Key(KeyFilter::Exact(text.clone().into())),
+        Some(place) => match place.strip_prefix('.') {
+            None => SearchFilter::new(&text, search_fields(place)?),
+            Some(path) => SearchFilter::Message(Arc::new(JsonField {
+                path: path.to_owned(),
+                value: text.clone(),
+            })),
+        },
+    };
+    Ok((!text.is_empty()).then_some(filter))
+}
+
 fn search_fields(text: &str) -> Result<SearchFields, HttpError> {
     let mut key = false;
     let mut headers = false;
@@ -210,7 +230,7 @@ fn search_fields(text: &str) -> Result<SearchFields, HttpError> {
             "message" => message = true,
             _ => {
                 return Err(HttpError::invalid_query(
-                    "'search_in' is key, headers or message, or several with commas between",
+                    "'search_in' is key, headers or message, or several with commas between; or exact-key, or a path such as .user.id",
                 ));
             }
         }

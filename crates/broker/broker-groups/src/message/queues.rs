@@ -30,6 +30,10 @@ pub enum QueueRequest {
     },
     /// Supported from inter-node protocol version 17 on.
     Dispose(DisposalRequest),
+    /// Supported from inter-node protocol version 22 on.
+    IdleWorkers {
+        group: String,
+    },
 }
 
 /// The messages that an operator redrives or discards, by their positions in the queue's topic.
@@ -65,6 +69,7 @@ pub enum QueueResponse {
     Messages(MessagePage),
     Redriven(RedriveOutcome),
     Disposed(DisposalOutcome),
+    IdleWorkers(Vec<String>),
 }
 
 impl QueueRequest {
@@ -77,6 +82,7 @@ impl QueueRequest {
             | Self::Messages(MessageQuery { group, .. })
             | Self::Redrive { group, .. }
             | Self::Purge { group }
+            | Self::IdleWorkers { group }
             | Self::Dispose(DisposalRequest { group, .. })
             | Self::Discard { group } => group,
         }
@@ -94,6 +100,7 @@ wire::coded! { RpcFormat:
         7 => Discard { group },
         8 => Purge { group },
         9 => Dispose(choice),
+        10 => IdleWorkers { group },
     }
     enum QueueResponse {
         1 => Taken(taken),
@@ -101,6 +108,7 @@ wire::coded! { RpcFormat:
         3 => Messages(page),
         4 => Redriven(redriven),
         5 => Disposed(outcome),
+        6 => IdleWorkers(names),
     }
     struct DisposalRequest { group, disposal, messages, after }
     struct DisposalOutcome { done, rest }

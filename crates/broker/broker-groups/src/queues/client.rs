@@ -7,6 +7,7 @@ use broker_api::{
     LeaseAnswer, LeaseRequest, LeaseResponse, LeaseResult, MessagePage, MessageQuery,
     QueueDescription, RedriveOutcome, free_oversized,
 };
+use broker_remote::version::VERSION_OF_IDLE_WORKERS;
 use groups::{GroupName, InstanceId};
 use model::limits::{REASON_BYTES_MAX, TAKE_RECORDS_MAX};
 use queue::{LeaseError, Verdict, check_delay, check_lease};
@@ -79,6 +80,17 @@ impl QueueClient {
     pub async fn messages(&self, query: MessageQuery) -> Result<MessagePage, GroupError> {
         match self.call(QueueRequest::Messages(query)).await? {
             QueueResponse::Messages(page) => Ok(page),
+            _ => Err(wrong_response()),
+        }
+    }
+
+    /// Returns the names of the workers whose takes wait. Returns none while a node is too old for the request.
+    pub async fn idle_workers(&self, group: String) -> Result<Vec<String>, GroupError> {
+        if self.groups.has_node_before(VERSION_OF_IDLE_WORKERS) {
+            return Ok(Vec::new());
+        }
+        match self.call(QueueRequest::IdleWorkers { group }).await? {
+            QueueResponse::IdleWorkers(names) => Ok(names),
             _ => Err(wrong_response()),
         }
     }

@@ -1,9 +1,10 @@
-//! Lists a queue's open messages, and the copies in its failed topic.
+//! Lists a queue's open messages, the copies in its failed topic, and its idle workers.
 
 use broker_api::error::{GroupError, QueueError};
 use broker_api::{Delivered, MessagePage, MessageQuery, MessageState, QueueMessage};
 use model::limits::TAKE_BYTES_MAX;
 use queue::{MessageNumber, OpenMessage};
+use sorted::SortedSet;
 use tokio::time::Instant;
 use wire::Cursor;
 
@@ -11,7 +12,17 @@ use super::failed::{SEARCH_TIME_MAX, first_page};
 use super::records::{RecordLookup, kept};
 use super::{QueueHost, copy};
 
+const IDLE_WORKERS_MAX: usize = 100;
+
 impl QueueHost {
+    /// Returns the names of the workers that have waited longest, sorted.
+    pub(super) fn idle_workers(&self) -> Vec<String> {
+        let state = self.state.lock();
+        let named = state.queue.waiting_workers().filter(|it| !it.is_empty());
+        let names = SortedSet::from_iter(named.take(IDLE_WORKERS_MAX).map(str::to_owned));
+        names.into_iter().collect()
+    }
+
     /// Returns a page. Its `next` is the number of an open message, or a cursor in the failed topic.
     pub(super) async fn list(&self, query: &MessageQuery) -> Result<MessagePage, GroupError> {
         let (topic, copies) = {

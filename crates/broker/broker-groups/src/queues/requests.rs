@@ -58,6 +58,9 @@ impl QueueService {
                 let host = coordinator.queue(&query.group)?;
                 QueueResponse::Messages(Box::pin(host.list(&query)).await?)
             }
+            QueueRequest::IdleWorkers { group } => {
+                QueueResponse::IdleWorkers(coordinator.queue(&group)?.idle_workers())
+            }
             QueueRequest::Redrive { group, max } => {
                 QueueResponse::Redriven(Box::pin(coordinator.queue(&group)?.redrive(max)).await?)
             }

@@ -85,6 +85,14 @@ impl Client {
         })
     }
 
+    /// Returns the names of up to 100 workers that wait for a message.
+    #[inline]
+    pub fn idle_workers(&self, name: &str) -> QueueCall<'_, Vec<String>> {
+        let granted = self.authorize(Describe, Group(name));
+        let group = name.to_owned();
+        call(granted, |services| services.queues.idle_workers(group))
+    }
+
     /// Delivers up to `max` failed messages again, to this queue only.
     #[inline]
     pub fn redrive(&self, name: &str, max: Option<u64>) -> QueueCall<'_, RedriveOutcome> {

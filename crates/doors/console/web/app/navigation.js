@@ -14,7 +14,7 @@ const SECTIONS = /** @type {const} */ ([
 	["", "Overview", "pulse"],
 	["topics", "Topics", "layers"],
 	["live", "Live", "play"],
-	["groups", "Groups", "people"],
+	["groups", "Groups & queues", "people"],
 	["mqtt", "MQTT", "send"],
 	["cluster", "Cluster", "cube"],
 	["access", "Access", "key"],

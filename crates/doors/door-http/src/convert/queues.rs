@@ -16,6 +16,7 @@ pub(super) fn queue_answer(group: &GroupDescription) -> Option<Box<QueueAnswer>>
         waiting: queue.open.waiting,
         failed: queue.failed(),
         waiting_takes: queue.waiting_takes,
+        idle_workers: Vec::new(),
         is_full: queue.is_full,
         totals: QueueTotalsAnswer {
             acked: queue.totals.acked,

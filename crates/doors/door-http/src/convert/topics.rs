@@ -52,6 +52,8 @@ pub(crate) fn topic_summary(topic: &TopicDescription) -> TopicSummary {
         replication_factor: topic.replication_factor(),
         records: totals.records,
         bytes: totals.bytes,
+        retention_ms: topic.effective.retention.map(door::millis),
+        retention_bytes: topic.effective.retention_bytes,
         leaders: numbers(&topic.leaders()),
         placement: placement.collect(),
         health: topic.health.map(|health| health.as_str().into()),

@@ -51,6 +51,9 @@ async fn a_search_matches_beyond_the_truncation_limit() {
         ("trace", "headers", true),
         ("DEF", "key,headers", true),
         ("def", "key,message", false),
+        ("customer", "exact-key", true),
+        ("custom", "exact-key", false),
+        ("a€ Ärger", ".text", false),
     ] {
         let body = json!({"search": search, "search_in": parts, "truncate": 3});
         let page = node.post_ok("/topics/t/browse", body).await;

@@ -103,6 +103,22 @@ async fn a_failed_message_is_listed_with_its_reason_and_redriven() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_description_names_the_idle_workers() {
+    let node = node().await;
+    node.create(json!({"name": "jobs"})).await;
+    let wait = |name: &str| take(&node, json!({"consumer": name, "timeout_ms": 300_000}));
+    let described = async {
+        until_queue(&node, "waiting_takes", 3).await;
+        node.get_ok("/admin/groups/q").await
+    };
+
+    tokio::select! {
+        taken = async { tokio::join!(wait("b"), wait("a"), wait("b")) } => panic!("{taken:?}"),
+        group = described => assert_eq!(group["queue"]["idle_workers"], json!(["a", "b"])),
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_worker_that_disconnects_while_it_waits_gets_no_message() {
     let node = node().await;
     node.create(json!({"name": "jobs"})).await;

@@ -213,6 +213,11 @@ impl Queue {
         done
     }
 
+    /// Returns the worker of each waiting take, longest waiting first. A worker without a name has an empty one.
+    pub fn waiting_workers(&self) -> impl Iterator<Item = &str> {
+        self.takes.values().map(|it| &*it.consumer)
+    }
+
     pub fn summary(&self) -> Summary {
         let mut unfinished = self
             .open

@@ -35,7 +35,7 @@ export function GroupsPage() {
 	useStore(route);
 	return h(
 		Page,
-		{ title: "Groups", calls: [currentCall()], actions: newQueueButton() },
+		{ title: "Groups & queues", calls: [currentCall()], actions: newQueueButton() },
 		h(GroupList, { topic: undefined }),
 	);
 }

@@ -21,6 +21,15 @@ import { messageTable } from "./table.js";
 
 /** @typedef {import("./feed.js").Feed} Feed */
 
+const PLACES = {
+	"": "Everywhere",
+	message: "In messages",
+	key: "In keys",
+	headers: "In headers",
+	"exact-key": "Exact key",
+	".": "JSON field",
+};
+
 /** Returns the request that the address describes. @returns {Api.Browse} */
 export function currentFilter() {
 	const { search, in: part, order, from, partition, cursor } = route.value.query;
@@ -88,7 +97,9 @@ function Toolbar({ topic, follow }) {
 		onValue: (/** @type {string} */ value) => replaceQuery({ [name]: value, cursor: null }),
 		isBare: true,
 	});
-	const parts = { "": "Everywhere", message: "In messages", key: "In keys", headers: "In headers" };
+	// The place of a JSON field is its path, which begins with a dot.
+	const field = query.in?.startsWith(".") ? query.in.slice(1) : undefined;
+	const onField = (/** @type {string} */ path) => bind("in").onValue(`.${path}`);
 	const partitions = Object.fromEntries(topic.partitions.map((it) => [it.partition, `Partition ${it.partition}`]));
 	return box(
 		"toolbar",
@@ -96,7 +107,8 @@ function Toolbar({ topic, follow }) {
 		h("button", fold, "Filters"),
 		box(
 			isUnfolded ? "filters" : "filters minor",
-			h(Select, { label: "Search in", options: parts, ...bind("in") }),
+			h(Select, { label: "Search in", options: PLACES, ...bind("in"), ...(field !== undefined && { value: "." }) }),
+			field !== undefined && h(Filter, { label: "Field, such as user.id", value: field, onValue: onField }),
 			h(Select, { label: "Partition", options: { "": "All partitions", ...partitions }, ...bind("partition") }),
 			h(Select, { label: "Order", options: { "": "Newest first", oldest: "Oldest first" }, ...bind("order") }),
 			h(Button, { onClick: () => openDialog("Jump to a time or offset", h(Jump, { topic })) }, "Jump to…"),
@@ -135,7 +147,9 @@ function nothing(topic, filter, { isLoading, error, next }) {
 	if (filter.search) {
 		const text = next
 			? "The search stopped before the end of the topic."
-			: "The search is for the exact text, in any case.";
+			: /^(\.|exact)/.test(filter.search_in ?? "")
+				? "The whole value must equal the text."
+				: "The search is for the exact text, in any case.";
 		return empty("search", "No message matches", text);
 	}
 	if (!isNewest(filter)) return empty("search", "No messages here", "Choose another position, or go back to live.");

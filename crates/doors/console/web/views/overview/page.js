@@ -13,7 +13,7 @@ import { Chart, HISTORY_REFRESH_MS, withHistory } from "../../ui/chart.js";
 import { box, card, definitions, link, muted, notice, sentence } from "../../ui/elements.js";
 import { Loading, Page } from "../../ui/page.js";
 import { useRef } from "../../vendor/hooks.js";
-import { Fragment, h } from "../../vendor/preact.js";
+import { h } from "../../vendor/preact.js";
 import { groupTable } from "../groups/list.js";
 import { FirstMessage } from "./first-message.js";
 import { problemsOf } from "./problems.js";
@@ -51,16 +51,13 @@ export function OverviewPage() {
 			problems.length ? problems : status && allClear(status),
 		),
 		wasEmpty.current && h(FirstMessage, null),
-		isRestricted
-			? h(OwnTopics, null)
-			: status
-				? traffic(status, shared.stats, withHistory(shared.samples, history.map(sampleOf)))
-				: h(Loading, null),
+		isRestricted ? h(OwnTopics, null) : status ? figures(status, shared.stats) : h(Loading, null),
 		groups.length > 0 &&
 			card(
 				{ title: "Groups with the largest lag", aside: link(href(["groups"], { sort: "lag" }), "All groups") },
 				groupTable(groups),
 			),
+		!isRestricted && status && traffic(status, withHistory(shared.samples, history.map(sampleOf))),
 	);
 }
 
@@ -85,8 +82,19 @@ const sampleOf = ({ time, rates, disks = [] }) => ({
 	disks: new Map(disks.map((it) => [it.node, it.used_percent])),
 });
 
-/** @param {Api.Status} status @param {Api.Stats | undefined} stats @param {Sample[]} samples */
-function traffic(status, stats, samples) {
+/** @param {Api.Status} status @param {Api.Stats | undefined} stats */
+function figures(status, stats) {
+	const up = status.nodes.filter((node) => node.liveness !== "down" && node.liveness !== "away").length;
+	return definitions("figures", [
+		["Nodes up", link(href(["cluster"]), `${up} of ${status.nodes.length}`)],
+		["Topics", link(href(["topics"]), count(status.topics))],
+		["Partitions", count(status.partitions)],
+		["Connections", count(stats?.nodes.reduce((sum, node) => sum + (node.connections ?? 0), 0))],
+	]);
+}
+
+/** @param {Api.Status} status @param {Sample[]} samples */
+function traffic(status, samples) {
 	const times = samples.map((sample) => sample.time);
 	/** @param {Api.Node} node */
 	const fill = (node) => Math.round(samples.at(-1)?.disks.get(node.id) ?? 0);
@@ -95,28 +103,17 @@ function traffic(status, stats, samples) {
 		label: labelOf(node),
 		values: samples.map((it) => it.disks.get(node.id) ?? null),
 	}));
-	const up = status.nodes.filter((node) => node.liveness !== "down" && node.liveness !== "away").length;
 	const freeBytes = status.nodes.flatMap((node) => node.disk?.free_bytes ?? []);
-	return h(
-		Fragment,
-		null,
-		definitions("figures", [
-			["Nodes up", link(href(["cluster"]), `${up} of ${status.nodes.length}`)],
-			["Topics", link(href(["topics"]), count(status.topics))],
-			["Partitions", count(status.partitions)],
-			["Connections", count(stats?.nodes.reduce((sum, node) => sum + (node.connections ?? 0), 0))],
-		]),
-		box(
-			"columns",
-			trafficCards(samples),
-			card({ title: "Cluster", aside: link(href(["cluster"]), "Details") }, h(Cube, { isDetailed: false })),
-			card(
-				{
-					title: status.nodes.length > DISKS_MAX ? "Fullest disks" : "Disk usage",
-					aside: freeBytes.length > 0 && muted(`at least ${size(Math.min(...freeBytes))} free`),
-				},
-				h(Chart, { times, series: disks, format: (percent) => `${rounded(percent)}%`, top: 100 }),
-			),
+	return box(
+		"columns",
+		trafficCards(samples),
+		card({ title: "Cluster", aside: link(href(["cluster"]), "Details") }, h(Cube, { isDetailed: false })),
+		card(
+			{
+				title: status.nodes.length > DISKS_MAX ? "Fullest disks" : "Disk usage",
+				aside: freeBytes.length > 0 && muted(`at least ${size(Math.min(...freeBytes))} free`),
+			},
+			h(Chart, { times, series: disks, format: (percent) => `${rounded(percent)}%`, top: 100 }),
 		),
 	);
 }

@@ -4,7 +4,7 @@ import { listQueueMessages } from "../../api/calls/queues.js";
 import { useStore } from "../../api/store.js";
 import { denial } from "../../app/context.js";
 import { href, replaceQuery, route } from "../../app/router.js";
-import { count } from "../../text/units.js";
+import { count, counted } from "../../text/units.js";
 import { age, box, card, definitions, link, muted, plain } from "../../ui/elements.js";
 import { Select } from "../../ui/fields.js";
 import { tabs } from "../../ui/page.js";
@@ -59,6 +59,7 @@ export function QueueDetails({ group, queue, tab, samples }) {
 			),
 			card({ title: "Totals" }, totals(queue)),
 			group.members.length > 0 && card({ title: "Share consumers" }, members(group)),
+			card({ title: counted(queue.waiting_takes, "idle worker") }, idleWorkers(queue)),
 			card({ title: "Leases" }, messages),
 		],
 		tab === "messages" && card({ title: "Open messages", aside: filter }, messages),
@@ -83,12 +84,17 @@ function figures({ name, oldest_unread: oldest }, queue) {
 }
 
 /** @param {Api.Queue} queue */
-const totals = ({ totals: { acked, nacked, expired, failed, lost }, waiting_takes: takes }) =>
+const idleWorkers = ({ idle_workers: names = [], waiting_takes: takes }) =>
+	names.length > 0
+		? h("p", null, plain(names.join(", ")))
+		: muted(takes > 0 ? "They gave no names." : "No worker waits for a message.");
+
+/** @param {Api.Queue} queue */
+const totals = ({ totals: { acked, nacked, expired, failed, lost } }) =>
 	definitions("facts", [
 		["Acknowledged", count(acked)],
 		["Nacked", count(nacked)],
 		["Leases expired", count(expired)],
 		["Failed", count(failed)],
 		["Lost", [count(lost), lost > 0 && muted(" deleted before they were finished")]],
-		["Workers waiting now", count(takes)],
 	]);

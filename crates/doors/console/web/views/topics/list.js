@@ -1,9 +1,10 @@
 // The list of topics.
 
+import { listGroups } from "../../api/calls/groups.js";
 import { getRates, listTopics } from "../../api/calls/topics.js";
 import { useQuery } from "../../api/query.js";
 import { useStore } from "../../api/store.js";
-import { useShared } from "../../app/context.js";
+import { REFRESH_MS, useShared } from "../../app/context.js";
 import { href, replaceQuery, route } from "../../app/router.js";
 import { count, counted, rounded, size } from "../../text/units.js";
 import { Button } from "../../ui/button.js";
@@ -15,7 +16,9 @@ import { Page, loaded } from "../../ui/page.js";
 import { useSortedList } from "../../ui/sorting.js";
 import { PAGE_ROWS, Pager, table } from "../../ui/table.js";
 import { h } from "../../vendor/preact.js";
+import { topicsOf } from "../groups/list.js";
 import { CreateTopic } from "./create.js";
+import { limitText } from "./limits.js";
 import { atLeast } from "./totals.js";
 
 /** The largest page that the node returns. */
@@ -46,6 +49,7 @@ export function TopicsPage() {
 	const callOf = (page) =>
 		listTopics({ contains: q.trim() || undefined, mode, degraded: show === "degraded" || undefined, ...page });
 	const rateOf = usePublishRates();
+	const groupsOf = useGroupCounts();
 	const { query, rows, sorting, isTooLong } = useSortedList({
 		callOf,
 		rowsOf: (it) => it.topics,
@@ -92,7 +96,7 @@ export function TopicsPage() {
 						"The list is too long to sort.",
 						`Filter it to ${counted(SORTED_ROWS_MAX, "topic")} or fewer.`,
 					),
-				topicTable(rows, none, sorting, rateOf),
+				topicTable(rows, none, sorting, { rateOf, groupsOf }),
 				total > 0 &&
 					rows.length <= PAGE_ROWS &&
 					h(Pager, {
@@ -112,11 +116,26 @@ function usePublishRates() {
 	return data && ((/** @type {Api.TopicSummary} */ { name }) => rates.get(name) ?? 0);
 }
 
+/** Returns a lookup of the number of groups and queues that read a topic. It is a lower bound if one page lacks some. */
+function useGroupCounts() {
+	const { data } = useQuery(listGroups({ max: SORTED_ROWS_MAX }), 10 * REFRESH_MS);
+	const readers = Map.groupBy(data?.groups.flatMap(topicsOf) ?? [], (it) => it);
+	return (/** @type {string} */ name) => (data ? (data.next ? "≥ " : "") + count(readers.get(name)?.length ?? 0) : "–");
+}
+
+/** @param {Api.TopicSummary} topic */
+function retentionText(topic) {
+	const limits = /** @type {const} */ (["retention_ms", "retention_bytes"]);
+	return (
+		limits.flatMap((name) => (topic[name] === undefined ? [] : limitText(name, topic[name]))).join(", ") || "no limit"
+	);
+}
+
 /**
  * @param {Api.TopicSummary[]} rows @param {Child} none @param {import("../../ui/table.js").Sorting} sorting
- * @param {ReturnType<typeof usePublishRates>} rateOf
+ * @param {{rateOf: ReturnType<typeof usePublishRates>, groupsOf: (name: string) => string}} lookups
  */
-function topicTable(rows, none, sorting, rateOf) {
+function topicTable(rows, none, sorting, { rateOf, groupsOf }) {
 	return table({
 		label: "Topics",
 		rows,
@@ -142,6 +161,8 @@ function topicTable(rows, none, sorting, rateOf) {
 				"rate",
 			],
 			["Size", (it) => atLeast(it) + size(it.bytes), "number minor", "size"],
+			["Retention", retentionText, "minor"],
+			["Groups", (it) => link(href(["topics", it.name, "groups"]), groupsOf(it.name)), "number minor"],
 		],
 	});
 }

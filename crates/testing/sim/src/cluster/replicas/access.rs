@@ -80,7 +80,7 @@ impl World {
     async fn replace_users(self, tokens: Tokens) {
         self.as_owner(|it| async move { it.add_user("root", role(true)).await })
             .await;
-        for number in 0..u32::MAX {
+        for number in 0..u64::MAX {
             let user = &format!("user-{number}");
             let ending = self.below(4);
             let resources = [Resource::Cluster, Resource::Topic("*".to_owned())];
