@@ -338,3 +338,11 @@ scenario("selected jobs are redriven or discarded, and a purge leaves the leased
 	await press(page, "Purge queue");
 	await seesColumn(page, "Messages", "State", ["leased", "failed"]);
 });
+
+scenario("the list of topics shows their retention and their groups", async (page) => {
+	await api("POST /admin/topics", { name: "kept", config: { retention_ms: 3_600_000 } });
+	await api("POST /admin/groups", { name: "keeper", kind: "queue", topic: "kept" });
+	await page.goto("/ui/#/topics?q=kept");
+	await seesColumn(page, "Topics", "Retention", ["1h"]);
+	await seesColumn(page, "Topics", "Groups", ["1"]);
+});

@@ -128,14 +128,6 @@ scenario("a search can ask for an exact key, or the value of a JSON field", asyn
 	await audit(page);
 });
 
-scenario("the list of topics shows their retention and their groups", async (page) => {
-	await api("POST /admin/topics", { name: "kept", config: { retention_ms: 3_600_000 } });
-	await api("POST /admin/groups", { name: "keeper", kind: "queue", topic: "kept" });
-	await page.goto("/ui/#/topics?q=kept");
-	await seesColumn(page, "Topics", "Retention", ["1h"]);
-	await seesColumn(page, "Topics", "Groups", ["1"]);
-});
-
 scenario("a jump lands on the displayed time, or on an offset", async (page) => {
 	await createTopic("timed");
 	await publishMany("timed", 10, (n) => ({ message: `${n}`, timestamp: Date.UTC(2026, 0, 31, 9, n) }));

@@ -29,6 +29,7 @@ struct Producer {
     is_second_version: bool,
     id: i64,
     epoch: i16,
+    partition: i32,
     sequence: Sequence,
 }
 
@@ -56,6 +57,7 @@ impl Producer {
             is_second_version,
             id: response.producer_id.0,
             epoch: response.producer_epoch,
+            partition: 0,
             sequence: Sequence::ZERO,
         }
     }
@@ -64,7 +66,7 @@ impl Producer {
         if !self.is_second_version {
             let added = AddPartitionsToTxnTopic::default()
                 .with_name(topic("news"))
-                .with_partitions(vec![0]);
+                .with_partitions(vec![self.partition]);
             let request = AddPartitionsToTxnRequest::default()
                 .with_v3_and_below_transactional_id(id())
                 .with_v3_and_below_producer_id(self.id.into())
@@ -90,8 +92,8 @@ impl Producer {
             .build()
             .unwrap()
             .in_transaction();
-        let request =
-            request("news", [(0, batch.bytes().clone())]).with_transactional_id(Some(id()));
+        let request = request("news", [(self.partition, batch.bytes().clone())]);
+        let request = request.with_transactional_id(Some(id()));
         let version = if self.is_second_version { 12 } else { 11 };
         let offset = outcomes(self.connection.call(version, &request).await).remove(0)?;
         self.sequence = self.sequence.wrapping_add(1);
@@ -312,6 +314,31 @@ async fn a_transaction_spans_a_new_partition_count_until_an_operator_aborts_it()
         .await;
         assert!(read.0.len() <= 1 && !read.0.contains(&0), "{read:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_transaction_continues_in_a_removed_partition_that_is_added_back() {
+    let (server, _) = start(3).await;
+    let name = "news".parse().unwrap();
+    server.broker.repartition(&name, 1).await.unwrap();
+    let mut producer = Producer::init(&server, false).await;
+    producer.partition = 2;
+    until(async || producer.send("before").await, Result::is_ok)
+        .await
+        .unwrap();
+
+    let grown = server
+        .broker
+        .add_partitions(&name, 4, &[], broker::ChangeMode::Apply);
+    grown.await.unwrap();
+    // A client adds each partition to its transaction only once.
+    until(async || producer.produce("after").await, Result::is_ok)
+        .await
+        .unwrap();
+    until(async || producer.end(true).await, Result::is_ok)
+        .await
+        .unwrap();
+    until_values(&server, &["before", "after"]).await;
 }
 
 #[tokio::test(start_paused = true)]
