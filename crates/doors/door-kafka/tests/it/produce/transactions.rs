@@ -19,7 +19,7 @@ use model::{ProducerEpoch, ProducerId, Sequence};
 use test_broker::until;
 use wire::Batch;
 
-use super::{batch, builder, outcomes, produce, request, start, values};
+use super::{batch, builder, produce, request, rows, start, values};
 use crate::server::{Connection, Server, text, topic};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -95,9 +95,10 @@ impl Producer {
         let request = request("news", [(self.partition, batch.bytes().clone())]);
         let request = request.with_transactional_id(Some(id()));
         let version = if self.is_second_version { 12 } else { 11 };
-        let offset = outcomes(self.connection.call(version, &request).await).remove(0)?;
+        let row = rows(self.connection.call(version, &request).await).remove(0);
+        result(row.error_code)?;
         self.sequence = self.sequence.wrapping_add(1);
-        Ok(offset)
+        Ok(row.base_offset)
     }
 
     async fn stage(&mut self, offset: i64) {
