@@ -8,6 +8,7 @@ use broker_api::error::FetchError;
 use broker_api::{
     Delivered, DeliverySize, Lookup, PartitionOutage, ReadMode, ReadStart, Staleness,
 };
+use broker_partitions::replica::Replica;
 use broker_partitions::topic::Topic;
 use broker_partitions::topic::lookup::{SearchResult, last_of, look_back};
 use bytes::Bytes;
@@ -197,9 +198,16 @@ impl ReadService {
 
     async fn last_in(&self, topic: &Arc<Topic>) -> Result<Option<Delivered>, FetchError> {
         let elsewhere = self.remote_logs(topic);
-        let (mut local, remote): (Vec<_>, _) =
-            topic.indexes().partition(|index| topic.is_local(*index));
-        local.retain(|index| elsewhere.iter().all(|it| it.index != *index));
+        let mut local = Vec::new();
+        let mut remote = Vec::new();
+        for index in topic.indexes() {
+            match topic.complete_replica(index) {
+                Some(replica) => local.push(replica),
+                None if topic.needs_leaders() => remote.push(index),
+                None => {}
+            }
+        }
+        local.retain(|replica| elsewhere.iter().all(|it| it.index != replica.id.index));
 
         let remote = rpc::last(&self.remote, topic.id, remote);
         let (local, remote) = join(self.last_local(topic, local), remote).await;
@@ -213,23 +221,20 @@ impl ReadService {
         }))
     }
 
-    /// Returns the newest record among partitions that this node serves.
+    /// Returns the newest record among these replicas.
     pub(crate) async fn last_local(
         &self,
         topic: &Arc<Topic>,
-        partitions: Vec<PartitionIndex>,
+        replicas: Vec<Arc<Replica>>,
     ) -> Result<Option<Delivered>, FetchError> {
-        if partitions.is_empty() {
+        if replicas.is_empty() {
             return Ok(None);
         }
         self.read_repaired(topic, move |store, topic| {
             let mut found = None;
             // Keep only the newest record so far, because each record pins its batch in memory.
-            for partition in partitions
-                .iter()
-                .filter_map(|index| topic.complete_replica(*index))
-            {
-                found = newest(found.into_iter().chain(last_of(store, topic, &partition)?));
+            for replica in &replicas {
+                found = newest(found.into_iter().chain(last_of(store, topic, replica)?));
             }
             Ok(found)
         })
@@ -310,10 +315,13 @@ impl ReadService {
         loop {
             let sought = if let Some(source) = source {
                 rpc::search_key_on(&self.remote, source.node, partition, key, before).await?
-            } else if topic.is_local(index) {
-                self.seek_local(topic, index, key, from..before).await?
-            } else {
+            } else if let Some(replica) = topic.complete_replica(index) {
+                self.seek_local(topic, replica, key, from..before).await?
+            } else if topic.needs_leaders() {
                 rpc::search_key(&self.remote, partition, key, before).await?
+            } else {
+                // An origin log that has not reached this node yet.
+                return Ok(None);
             };
             match sought.before {
                 Some(next) if sought.found.is_none() && next > from => before = next,
@@ -322,19 +330,17 @@ impl ReadService {
         }
     }
 
+    /// Runs one round of a search. The replica keeps its committed records if it loses the leadership meanwhile.
     pub(crate) async fn seek_local(
         &self,
         topic: &Arc<Topic>,
-        index: PartitionIndex,
+        replica: Arc<Replica>,
         key: &Bytes,
         offsets: Range<Offset>,
     ) -> Result<SearchResult, FetchError> {
         let key = key.clone();
         self.read_repaired(topic, move |store, topic| {
-            match topic.complete_replica(index) {
-                Some(partition) => look_back(store, topic, &partition, Some(&key), offsets.clone()),
-                None => Ok(SearchResult::default()),
-            }
+            look_back(store, topic, &replica, Some(&key), offsets.clone())
         })
         .await
     }

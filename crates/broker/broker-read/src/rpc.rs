@@ -12,6 +12,8 @@ use broker_api::{
 };
 use broker_partitions::node::budget::ResponseMemory;
 use broker_partitions::partition::extent;
+use broker_partitions::replica::Replica;
+use broker_partitions::topic::Topic;
 use broker_remote::codec::RpcFormat;
 use broker_remote::message::fetched_size;
 use broker_remote::{
@@ -281,7 +283,8 @@ impl RpcHandler for ReadService {
             } => Box::pin(self.serve_barrier(topic, partitions, barrier)),
             Request::Last { topic, partitions } => Box::pin(async move {
                 let topic = self.topics.led_topic(topic, &partitions)?;
-                let last = self.last_local(&topic, PartitionEpoch::indexes(&partitions));
+                let replicas = partitions.iter().map(|it| self.led_replica(&topic, *it));
+                let last = self.last_local(&topic, replicas.collect::<Result<_, _>>()?);
                 Ok(last
                     .await
                     .map_or_else(Response::FetchFailed, Response::Last))
@@ -386,13 +389,19 @@ impl ReadService {
         before: Offset,
     ) -> Result<Response, Rejection> {
         let topic = self.topics.led_topic(topic, &[led])?;
+        let replica = self.led_replica(&topic, led)?;
         let result = self
-            .seek_local(&topic, led.index, &key, Offset::ZERO..before)
+            .seek_local(&topic, replica, &key, Offset::ZERO..before)
             .await;
         Ok(match result.map(|it| (it.found, it.before)) {
             Ok((None, Some(before))) => Response::SearchBefore(before),
             Ok((found, _)) => Response::Last(found),
             Err(error) => Response::FetchFailed(error),
         })
+    }
+
+    fn led_replica(&self, topic: &Topic, led: PartitionEpoch) -> Result<Arc<Replica>, Rejection> {
+        let replica = topic.led(led.index);
+        replica.ok_or_else(|| Rejection::not_leader(&self.node, None))
     }
 }

@@ -5,8 +5,10 @@ use std::time::Duration;
 
 use broker::{Acks, GroupPollRequest, LeaseRequest, PollRequest, Publish, ReadStart};
 use futures_util::future::join_all;
+use model::limits::DISK_READS_MAX;
 use model::{Mode, NodeId, TopicName};
 use test_broker::until;
+use tokio::task::yield_now;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::any_node::groups::{choose_coordinators, group_at};
@@ -31,6 +33,58 @@ async fn a_replaced_leader_marks_its_value_as_outdated() {
     assert_mentions(&found.unavailable[0].reason, "cannot confirm");
     assert_code!(found.unless_outdated(), "cluster_unavailable");
     assert_eq!(value_of(&nodes[2], &name).await.unwrap(), "new");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_search_that_waits_for_the_disk_during_a_handover_finds_the_newest_value() {
+    let (hub, nodes, name) = leader_first().await;
+    look_up_during_handover(&hub, &nodes[0], &name).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_index_that_waits_for_the_disk_during_a_handover_finds_the_newest_value() {
+    let (hub, nodes, name) = leader_first().await;
+    nodes[0].set_compaction(&name, true).await.unwrap();
+    look_up_during_handover(&hub, &nodes[0], &name).await;
+}
+
+async fn look_up_during_handover(hub: &Hub, leader: &ClusterNode, name: &TopicName) {
+    set(leader, name, "old").await;
+    value_of(leader, name).await;
+
+    // Occupy all disk reads, so that the later lookups wait for their turn.
+    leader.store.read_gate.close();
+    let earlier = join_all((0..DISK_READS_MAX).map(|_| value_of(leader, name)));
+    let later = async {
+        leader.store.read_gate.until_blocked(DISK_READS_MAX).await;
+        // These do not fit into the cache of recent batches together.
+        for _ in 0..3 {
+            set(leader, name, &"x".repeat(900_000)).await;
+        }
+        set(leader, name, "new").await;
+
+        let hand_over = async {
+            let_tasks_run().await;
+            hub.fence(leader.id, true);
+            while leader.topic(name).unwrap().partitions[0].leader == Some(leader.id) {
+                yield_now().await;
+            }
+            let_tasks_run().await;
+            leader.store.read_gate.open();
+        };
+        tokio::join!(look_up(leader, name), leader.last(name), hand_over)
+    };
+
+    let (_, (of_key, of_topic, ())) = tokio::join!(earlier, later);
+    assert_eq!(texts(of_key.record.as_slice()), ["new"]);
+    assert_eq!(texts(of_topic.unwrap().record.as_slice()), ["new"]);
+}
+
+/// Needs no timer, because the clock stands still while a read is blocked.
+async fn let_tasks_run() {
+    for _ in 0..1_000 {
+        yield_now().await;
+    }
 }
 
 #[tokio::test(start_paused = true)]
