@@ -61,7 +61,10 @@ export class Producer {
 		this.#topic = topic;
 		this.#signal = signal;
 		this.#writer = new Writer(connection, topic, (error) => {
-			this.#refusals = { error, count: (this.#refusals?.count ?? 0) + 1 };
+			const count = (this.#refusals?.count ?? 0) + 1;
+			const unreported = count - this.#reportedRefusals;
+			if (unreported > 1 && error instanceof Error) error.message += ` (${unreported} messages were refused)`;
+			this.#refusals = { error, count };
 			this.#report(error);
 		});
 	}

@@ -203,6 +203,14 @@ describe("the JavaScript client", { concurrency: true }, () => {
 		await assert.rejects(client.publish(topic, "late"), { code: "client_closed" });
 	});
 
+	test("a flush counts the refused messages", async () => {
+		const topic = `${wide}.small`;
+		await hark.createTopic(topic, { config: { max_message_bytes: 1000 } });
+		const producer = hark.producer(topic);
+		for (const size of [2000, 1, 2000, 2000]) await producer.send("x".repeat(size));
+		await assert.rejects(producer.flush(), { code: "message_too_large", message: /3 messages were refused/ });
+	});
+
 	test("a rejected job fails at once, with its cause", async () => {
 		const topic = `${wide}.jobs`;
 		await hark.publish(topic, "job");
