@@ -125,6 +125,10 @@ scenario("a search can ask for an exact key, or the value of a JSON field", asyn
 	await fill(page, { "Search in": "JSON field" });
 	await fill(page, { "Field, such as user.id": "user.id" });
 	await seesColumn(page, "Messages", "Key", ["10"]);
+	await fill(page, { "Field, such as user.id": "user.name" });
+	await sees(page, "No message matches");
+	await fill(page, { "Field, such as user.id": ".user.id" });
+	await seesColumn(page, "Messages", "Key", ["10"]);
 	await audit(page);
 });
 

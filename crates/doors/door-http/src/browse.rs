@@ -211,7 +211,11 @@ fn search(text: Option<String>, place: Option<&str>) -> Result<Option<SearchFilt
         Some(place) => match place.strip_prefix('.') {
             None => SearchFilter::new(&text, search_fields(place)?),
             Some(path) => SearchFilter::Message(Arc::new(JsonField {
-                path: path.to_owned(),
+                path: path
+                    .replace('[', ".")
+                    .replace(']', "")
+                    .trim_start_matches('.')
+                    .to_owned(),
                 value: text.clone(),
             })),
         },

@@ -64,6 +64,22 @@ async fn a_search_matches_beyond_the_truncation_limit() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_path_selects_an_element_with_a_dot_or_with_brackets() {
+    let node = node().await;
+    node.publish("t", r#"{"items":[{"sku":"a"},{"sku":"b"}]}"#)
+        .await;
+    for (path, count) in [
+        (".items.1.sku", 1),
+        (".items[1].sku", 1),
+        (".items[0].sku", 0),
+    ] {
+        let body = json!({"search": "b", "search_in": path});
+        let page = node.post_ok("/topics/t/browse", body).await;
+        assert_eq!(page["records"].as_array().unwrap().len(), count, "{path}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn bad_parameters_are_rejected() {
     let node = node().await;
     node.publish("t", "0").await;

@@ -99,7 +99,7 @@ function Toolbar({ topic, follow }) {
 	});
 	// The place of a JSON field is its path, which begins with a dot.
 	const field = query.in?.startsWith(".") ? query.in.slice(1) : undefined;
-	const onField = (/** @type {string} */ path) => bind("in").onValue(`.${path}`);
+	const onField = (/** @type {string} */ path) => bind("in").onValue(path.replace(/^(\$?\.)?/, "."));
 	const partitions = Object.fromEntries(topic.partitions.map((it) => [it.partition, `Partition ${it.partition}`]));
 	return box(
 		"toolbar",
