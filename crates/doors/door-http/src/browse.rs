@@ -210,14 +210,7 @@ fn search(text: Option<String>, place: Option<&str>) -> Result<Option<SearchFilt
         Some("exact-key") => SearchFilter::Key(KeyFilter::Exact(text.clone().into())),
         Some(place) => match place.strip_prefix('.') {
             None => SearchFilter::new(&text, search_fields(place)?),
-            Some(path) => SearchFilter::Message(Arc::new(JsonField {
-                path: path
-                    .replace('[', ".")
-                    .replace(']', "")
-                    .trim_start_matches('.')
-                    .to_owned(),
-                value: text.clone(),
-            })),
+            Some(path) => SearchFilter::Message(Arc::new(JsonField::new(path, &text))),
         },
     };
     Ok((!text.is_empty()).then_some(filter))

@@ -10,17 +10,30 @@ use crate::input::json_text;
 
 #[derive(Debug)]
 pub(super) struct JsonField {
-    /// Names and list indexes, separated by dots.
-    pub(super) path: String,
+    /// Names and list indexes, outermost first.
+    path: Vec<String>,
     /// A string's text, or the JSON of any other value.
-    pub(super) value: String,
+    value: String,
+}
+
+impl JsonField {
+    /// Takes a path such as `items.0.sku` or `items[0].sku`.
+    pub(super) fn new(path: &str, value: &str) -> Self {
+        let dotted = path.replace('[', ".").replace(']', "");
+        let names = dotted.trim_start_matches('.').split('.');
+        Self {
+            path: names.map(str::to_owned).collect(),
+            value: value.to_owned(),
+        }
+    }
 }
 
 impl MessageMatcher for JsonField {
     fn matches(&self, message: &[u8]) -> bool {
         let json = json_text(message).ok();
         let json = json.and_then(|it| str::from_utf8(it).ok());
-        let found = json.and_then(|json| self.path.split('.').try_fold(json, child));
+        let mut names = self.path.iter().map(String::as_str);
+        let found = json.and_then(|json| names.try_fold(json, child));
 
         found.is_some_and(|json| match serde_json::from_str::<String>(json) {
             Ok(text) => text == self.value,
@@ -86,10 +99,7 @@ mod tests {
             ("to.tags.2", "null", false),
             ("id.more", "17", false),
         ] {
-            let field = JsonField {
-                path: path.to_owned(),
-                value: value.to_owned(),
-            };
+            let field = JsonField::new(path, value);
             assert_eq!(field.matches(message.as_bytes()), is_match, "{path}");
             assert!(!field.matches(b"{\"id\": 17,") && !field.matches(b"\xff"));
         }
