@@ -1,4 +1,4 @@
-//! Inspects the servers' data files and controls their pages in the page cache.
+//! Creates and inspects the servers' data directories, and controls their pages in the page cache.
 
 use std::fs::File;
 use std::io::ErrorKind;
@@ -7,6 +7,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result};
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
+use tempfile::TempDir;
+
+/// Creates a directory for the servers' data, which is removed on drop.
+pub(crate) fn scratch(dir: &Path) -> Result<TempDir> {
+    TempDir::new_in(dir).context("create a directory for the data")
+}
 
 /// Writes all dirty pages of the file system that holds `dir`.
 pub(crate) fn sync(dir: &Path) -> Result<()> {

@@ -6,11 +6,9 @@ mod publisher;
 mod schedule;
 mod subscribers;
 
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
-use tempfile::TempDir;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout_at;
 
@@ -19,11 +17,12 @@ use self::schedule::Schedule;
 use self::subscribers::Subscribers;
 use crate::clock::WARM_UP;
 use crate::figure::{self, Figures, Metric};
+use crate::launcher::Launcher;
 use crate::measure::used;
 use crate::process::raise_file_limit;
 use crate::report::note;
 use crate::run::Run;
-use crate::system::{Programs, System};
+use crate::system::System;
 
 /// Time after the end of a schedule at which missing messages count as undelivered.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(20);
@@ -33,16 +32,14 @@ const QUIET_PERIOD: Duration = Duration::from_millis(500);
 /// Starts the system, connects the subscribers, runs the workload and stops the system.
 pub(crate) async fn run(
     run: &Run,
-    programs: &Programs,
-    dir: &Path,
+    launcher: &mut Launcher<'_>,
     length: Duration,
 ) -> Result<Figures> {
     let kind = run.kind;
     let count = run.fan_out.subscribers;
     let rate = run.fan_out.rate;
     raise_file_limit(count)?;
-    let scratch = TempDir::new_in(dir).context("create a directory for the data")?;
-    let system = System::start(run, programs, scratch.path()).await?;
+    let system = launcher.start(run).await?;
     let mut publisher = Publisher::connect(&system, run).await?;
     let addresses = system.addresses().to_vec();
     let subscribers = spawn_blocking(move || {

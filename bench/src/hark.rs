@@ -15,12 +15,14 @@ use anyhow::{Context as _, Result, ensure};
 use harness::Program;
 use model::limits::voters_among;
 use serde_json::{Value, json};
+use tempfile::TempDir;
 
 use self::connection::Connection;
 pub(crate) use self::grpc::{GrpcReader, GrpcWorker, GrpcWriter};
 pub(crate) use self::reader::Reader;
 pub(crate) use self::worker::Worker;
 pub(crate) use self::writer::Writer;
+use crate::disk;
 use crate::process::{Process, free_addresses};
 use crate::run::{Kind, Load, Run};
 use crate::system::{Start, until};
@@ -41,6 +43,8 @@ pub(crate) struct Cluster {
     pub partitions: u32,
     /// Selects the protocol for single messages.
     pub kind: Kind,
+    /// Declared last, so that it is removed after the servers have stopped.
+    scratch: TempDir,
 }
 
 impl Cluster {
@@ -56,7 +60,9 @@ impl Cluster {
             },
             partitions: run.partitions,
             kind: run.kind,
+            scratch: disk::scratch(dir)?,
         };
+        let dir = cluster.scratch.path();
         let commands = commands(program, dir, &cluster.addresses, &peers);
         for (id, mut command) in commands.into_iter().enumerate() {
             let process = Process::start(&mut command, &dir.join(format!("{id}.log")))?;

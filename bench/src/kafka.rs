@@ -27,9 +27,9 @@ use self::cluster::Cluster;
 use crate::builds::Build;
 use crate::figure;
 use crate::plan::Plan;
+use crate::programs::Programs;
 use crate::report::{Report, note};
 use crate::run::{Kind, Load, Run};
-use crate::system::Programs;
 
 /// Duration of each workload during the warm-up.
 const WARM_UP_STEP: Duration = Duration::from_secs(1);

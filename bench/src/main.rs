@@ -1,5 +1,5 @@
-//! Compares Hark with Apache Kafka, NATS JetStream and Mosquitto. Each system is started on this machine, on free loopback
-//! ports and with empty data directories, and gets the same workloads. The result is Markdown on standard output.
+//! Compares Hark with Apache Kafka, NATS JetStream, RabbitMQ and Mosquitto. Each system is started on this machine, on free
+//! loopback ports and with empty data directories, and gets the same workloads. The result is Markdown on standard output.
 //!
 //! Publishers and servers share the CPU, so each row also shows the CPU time per message of the servers and of the
 //! client. Every run ends by counting the stored messages, the processed jobs or the deliveries.
@@ -13,6 +13,7 @@ mod fan_out;
 mod figure;
 mod hark;
 mod kafka;
+mod launcher;
 mod load;
 mod machine;
 mod measure;
@@ -20,9 +21,12 @@ mod message;
 mod meter;
 mod mqtt;
 mod nats;
+mod pipelined;
 mod plan;
 mod process;
+mod programs;
 mod queue;
+mod rabbitmq;
 mod readers;
 mod reassembly;
 mod report;
@@ -40,16 +44,18 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use crate::builds::Build;
 use crate::disk_limit::DiskLimit;
+use crate::figure::Figures;
+use crate::launcher::Launcher;
 use crate::plan::Plan;
+use crate::programs::Programs;
 use crate::report::{Report, chart, note, table};
 use crate::run::{Kind, Load, Peer, Run};
-use crate::system::Programs;
 
 /// Also replaces `malloc` for librdkafka, which allocates for every message and takes that time from the servers.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Compare Hark with Apache Kafka, NATS JetStream and Mosquitto on this machine.
+/// Compare Hark with Apache Kafka, NATS JetStream, RabbitMQ and Mosquitto on this machine.
 #[derive(Debug, Parser)]
 #[command(args_override_self = true)]
 struct Args {
@@ -91,13 +97,17 @@ async fn compare(args: &Args) -> Result<()> {
     let runs = plan.runs(&programs.peers());
     ensure!(
         !runs.is_empty(),
-        "nothing to measure: pass --kafka, --nats, --mosquitto or --systems, and loads that these support"
+        "nothing to measure: pass --kafka, --nats, --rabbitmq, --mosquitto or --systems, and loads that these support"
     );
     for run in &runs {
         programs.of(run)?;
     }
     note(&format!("runs in each round: {}", runs.len()));
     let mut machine = machine::describe(dir)?;
+    if runs.iter().any(|run| run.kind == Kind::RabbitMq) {
+        let version = rabbitmq::version(&programs.path(Kind::RabbitMq)?)?;
+        machine += &format!("RabbitMQ has version {version}.\n");
+    }
     if runs.iter().any(|run| run.kind == Kind::Mosquitto) {
         machine += &format!(
             "Mosquitto has version {}.\n",
@@ -116,7 +126,7 @@ async fn compare(args: &Args) -> Result<()> {
         .iter()
         .partition(|run| run.kind.belongs_to(Peer::Kafka) && run.load != Load::Readers);
     kafka::compare(plan, &kafka, programs, dir, &mut report).await;
-    compare_on_new_servers(args, &others, &mut report).await;
+    compare_in_rounds(args, others, &mut report).await;
 
     let rounds = plan.rounds;
     let seconds = plan.length.as_secs_f64();
@@ -135,32 +145,52 @@ async fn compare(args: &Args) -> Result<()> {
     Ok(())
 }
 
-/// Measures each run on newly started servers.
-async fn compare_on_new_servers(args: &Args, runs: &[Run], report: &mut Report) {
+/// Measures each run on an empty system. All runs get one round before any gets the next.
+async fn compare_in_rounds(args: &Args, mut runs: Vec<Run>, report: &mut Report) {
+    let plan = &args.plan;
+    // The runs of RabbitMQ share their servers. They come first, next to the loads that they are compared with.
+    runs.sort_by_key(|run| (run.nodes, run.kind != Kind::RabbitMq));
+
+    let mut backlogs = BTreeMap::new();
+    for round in 0..plan.rounds_max() {
+        for group in runs.chunk_by(Launcher::can_share) {
+            let mut launcher = Launcher::new(&args.programs, &args.dir);
+            let pairs = group.chunk_by(Run::is_paired_with);
+            for run in pairs.flat_map(|builds| in_turn(round, builds)) {
+                if !report.needs_round(run, round, plan.rounds) {
+                    continue;
+                }
+                let outcome = measure_round(args, run, &mut launcher, &mut backlogs).await;
+                if outcome.is_err() {
+                    launcher.stop();
+                }
+                report.add(run, outcome);
+            }
+        }
+    }
+}
+
+/// Measures one round of a run. `backlogs` keeps the size of each queue's backlog between the rounds.
+async fn measure_round(
+    args: &Args,
+    run: &Run,
+    launcher: &mut Launcher<'_>,
+    backlogs: &mut BTreeMap<Run, u64>,
+) -> Result<Figures> {
     let programs = &args.programs;
     let dir = &args.dir;
     let plan = &args.plan;
-    let mut backlogs = BTreeMap::new();
-    for round in 0..plan.rounds_max() {
-        let pairs = runs.chunk_by(Run::is_paired_with);
-        for run in pairs.flat_map(|builds| in_turn(round, builds)) {
-            if !report.needs_round(run, round, plan.rounds) {
-                continue;
-            }
-            let outcome = match run.load {
-                Load::FanOut => fan_out::run(run, programs, dir, plan.length).await,
-                Load::Readers if run.kind.belongs_to(Peer::Kafka) => {
-                    kafka::readers::run(run, programs, dir, plan).await
-                }
-                Load::Readers => readers::run(run, programs, dir).await,
-                load if load.is_mqtt() => mqtt::run(run, programs, dir, plan.length).await,
-                load if load.is_queue() => {
-                    let backlog = backlogs.entry(*run).or_insert(queue::FIRST_BACKLOG);
-                    queue::run(run, programs, dir, plan.length, backlog).await
-                }
-                _ => measure::run(run, programs, dir, plan.length).await,
-            };
-            report.add(run, outcome);
+    match run.load {
+        Load::FanOut => fan_out::run(run, launcher, plan.length).await,
+        Load::Readers if run.kind.belongs_to(Peer::Kafka) => {
+            kafka::readers::run(run, programs, dir, plan).await
         }
+        Load::Readers => readers::run(run, launcher).await,
+        load if load.is_mqtt() => mqtt::run(run, programs, dir, plan.length).await,
+        load if load.is_queue() => {
+            let backlog = backlogs.entry(*run).or_insert(queue::FIRST_BACKLOG);
+            queue::run(run, launcher, plan.length, backlog).await
+        }
+        _ => measure::run(run, launcher, plan.length).await,
     }
 }

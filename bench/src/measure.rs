@@ -1,19 +1,18 @@
-//! Runs one workload on a newly started system and verifies the stored message count.
+//! Runs one workload on an empty system and verifies the stored message count.
 
 use std::collections::HashSet;
-use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use hdrhistogram::Histogram;
-use tempfile::TempDir;
 use tokio::time::{sleep_until, timeout};
 
 use crate::clock::{Clock, Tally};
 use crate::figure::{self, Figures, Metric};
+use crate::launcher::Launcher;
 use crate::meter::{CpuTime, processor_time};
-use crate::run::{Load, Run};
-use crate::system::{Programs, Start, System, until};
+use crate::run::{Kind, Load, Run};
+use crate::system::{Start, System, until};
 use crate::{beside, load};
 
 /// Time after which a reader treats the remaining messages as lost.
@@ -22,12 +21,10 @@ const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// Starts the system, runs the workload and stops the system.
 pub(crate) async fn run(
     run: &Run,
-    programs: &Programs,
-    dir: &Path,
+    launcher: &mut Launcher<'_>,
     length: Duration,
 ) -> Result<Figures> {
-    let scratch = TempDir::new_in(dir).context("create a directory for the data")?;
-    let mut system = System::start(run, programs, scratch.path()).await?;
+    let mut system = launcher.start(run).await?;
     let mut writers = Vec::new();
     for index in 0..load::publishers(run.load) {
         writers.push(system.writer(index).await?);
@@ -68,10 +65,14 @@ pub(crate) async fn run(
         let payload =
             total(measured) * u64::from(run.size) + total(others) * u64::from(beside::OTHER_SIZE);
         figures.push((Metric::WriteAmplification, written as f64 / payload as f64));
-        let acknowledged = total(&tallies);
+        let expected = match (run.kind, run.load) {
+            // A queue deletes the messages that it delivers, and the reader has checked each of them.
+            (Kind::RabbitMq, Load::Delivery) => 0,
+            _ => total(&tallies),
+        };
         until("count the messages", async || {
             let stored = system.stored().await?;
-            ensure!(stored == acknowledged, "{stored} stored of {acknowledged}");
+            ensure!(stored == expected, "{stored} stored of {expected}");
             Ok(())
         })
         .await?;

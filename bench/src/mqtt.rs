@@ -13,19 +13,19 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, bail};
-use tempfile::TempDir;
+use anyhow::{Result, bail};
 use tokio::task::spawn_blocking;
 
 use self::clients::Clients;
 pub(crate) use self::server::mosquitto_version;
 use crate::clock::WARM_UP;
+use crate::disk;
 use crate::figure::{self, Figures, Metric};
 use crate::meter::Meter;
 use crate::process::raise_file_limit;
+use crate::programs::Programs;
 use crate::report::note;
 use crate::run::{Load, Run};
-use crate::system::Programs;
 
 /// Time allowed for creating the sessions and publishing their backlog.
 const SETUP_TIMEOUT: Duration = Duration::from_secs(60);
@@ -59,7 +59,7 @@ pub(crate) async fn run(
     if let Some(topology) = topology {
         raise_file_limit(u32::try_from(topology.publishers + topology.subscribers)?)?;
     }
-    let scratch = TempDir::new_in(dir).context("create a directory for the data")?;
+    let scratch = disk::scratch(dir)?;
     let (server, address) = server::start(&run, programs, scratch.path()).await?;
     let meter = Meter::new(vec![server.id()]);
     let Some(topology) = topology else {

@@ -15,12 +15,14 @@ use async_nats::jetstream::consumer::{AckPolicy, pull};
 use async_nats::jetstream::{self, context::ContextBuilder, stream};
 use async_nats::{Client, ConnectOptions};
 use futures_util::StreamExt as _;
+use tempfile::TempDir;
 use tokio::time::timeout;
 
 pub(crate) use self::pipeline::Pipeline;
 pub(crate) use self::reader::Reader;
 pub(crate) use self::worker::Worker;
 pub(crate) use self::writer::Writer;
+use crate::disk;
 use crate::process::{Process, free_addresses};
 use crate::run::{Kind, Load, Run};
 use crate::system::{Start, until};
@@ -43,6 +45,8 @@ pub(crate) struct Cluster {
     retention: stream::RetentionPolicy,
     /// Limit on a stream's consumers. Zero selects the server's default of 1,000.
     consumers_max: i32,
+    /// Declared last, so that it is removed after the servers have stopped.
+    scratch: TempDir,
 }
 
 impl Cluster {
@@ -60,7 +64,9 @@ impl Cluster {
             } else {
                 stream::RetentionPolicy::Limits
             },
+            scratch: disk::scratch(dir)?,
         };
+        let dir = cluster.scratch.path();
         for (id, (address, peer)) in cluster.addresses.iter().zip(&peers).enumerate() {
             let mut config = format!("server_name: node-{id}\nlisten: \"{address}\"\n");
             config += &storage(&dir.join(id.to_string()), run.kind, "");

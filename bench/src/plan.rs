@@ -37,7 +37,7 @@ pub(crate) struct Plan {
     /// Workloads to run [default: all].
     #[arg(long, value_name = "LOAD,…", value_delimiter = ',', num_args = 1..)]
     loads: Vec<Load>,
-    /// Systems to measure [default: those of --kafka, --nats and --mosquitto, and Hark over one protocol for each load, or three for fan-out].
+    /// Systems to measure [default: those of --kafka, --nats, --rabbitmq and --mosquitto, and Hark over one protocol for each load, or three for fan-out].
     #[arg(long, value_name = "SYSTEM,…", value_delimiter = ',', num_args = 1..)]
     systems: Vec<Kind>,
     /// Another build of hark to alternate with, or for bench/run also a Git revision; can be repeated, oldest first. Peers
@@ -176,6 +176,7 @@ fn is_supported(run: &Run) -> bool {
         && (run.load != Load::Crash || run.nodes >= NODES_TO_KILL_ONE)
         && (!run.load.is_mqtt() && run.load != Load::Readers || run.nodes == 1)
         && (!is_nats || run.partitions <= STREAMS_MAX)
+        && (run.kind != Kind::RabbitMq || run.partitions == 1)
         // A reader of NATS follows one stream.
         && (!is_nats || run.load != Load::Readers || run.partitions == 1)
 }
@@ -232,6 +233,13 @@ mod tests {
             ("--loads crash", &Peer::ALL, 4),
             ("--loads fan-out", &Peer::ALL, 50),
             ("--loads readers", &Peer::ALL, 4),
+            ("--loads batches", &[Peer::RabbitMq], 8),
+            ("--loads batches --systems rabbitmq --partitions 16", &[], 0),
+            (
+                "--loads crash,readers,fan-out,mqtt-fan-in",
+                &[Peer::RabbitMq],
+                0,
+            ),
             ("--loads mqtt-fan-in", &Peer::ALL, 3),
             ("--loads mqtt-retained,mqtt-linger", &Peer::ALL, 4),
             ("--loads mqtt-trickle", &[Peer::Nats], 0),

@@ -3,7 +3,6 @@
 //! The systems differ a hundredfold in speed, so each gets a backlog that lasts about as long as the other workloads.
 //! Trial runs, whose results are discarded, find its size.
 
-use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -11,16 +10,16 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result, ensure};
 use futures_util::future::try_join_all;
 use hdrhistogram::Histogram;
-use tempfile::TempDir;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::figure::{self, Figures, Metric};
+use crate::launcher::Launcher;
 use crate::load;
 use crate::measure::used;
 use crate::message::Messages;
 use crate::run::{Load, Run};
-use crate::system::{IN_FLIGHT, Programs, System, Worker, until};
+use crate::system::{IN_FLIGHT, System, Worker, until};
 
 /// The backlog of the first trial run.
 pub(crate) const FIRST_BACKLOG: u64 = 4096;
@@ -39,14 +38,13 @@ struct WorkerLog {
 /// Measures one run, and leaves in `backlog` the size for the next round.
 pub(crate) async fn run(
     run: &Run,
-    programs: &Programs,
-    dir: &Path,
+    launcher: &mut Launcher<'_>,
     length: Duration,
     backlog: &mut u64,
 ) -> Result<Figures> {
     let largest = BACKLOG_BYTES_MAX / u64::from(run.size);
     loop {
-        let (rate, figures) = fill_and_drain(run, programs, dir, (*backlog).min(largest)).await?;
+        let (rate, figures) = fill_and_drain(run, launcher, (*backlog).min(largest)).await?;
         let suitable = (rate * length.as_secs_f64()) as u64;
         let is_long_enough = *backlog >= largest.min(suitable / 2);
         *backlog = suitable.max(FIRST_BACKLOG);
@@ -59,12 +57,10 @@ pub(crate) async fn run(
 /// Returns the jobs per second, and all figures.
 async fn fill_and_drain(
     run: &Run,
-    programs: &Programs,
-    dir: &Path,
+    launcher: &mut Launcher<'_>,
     least: u64,
 ) -> Result<(f64, Figures)> {
-    let scratch = TempDir::new_in(dir).context("create a directory for the data")?;
-    let system = System::start(run, programs, scratch.path()).await?;
+    let system = launcher.start(run).await?;
     let jobs = fill(&system, run, least).await?;
     system.create_queue().await?;
     let (count, take) = match run.load {

@@ -1,17 +1,16 @@
 //! Many readers get the same backlog at once, from newly started servers, whose peak memory is the result.
 
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
 use futures_util::future::try_join_all;
-use tempfile::TempDir;
 use tokio::time::timeout;
 
 use crate::figure::{self, Figures};
+use crate::launcher::Launcher;
 use crate::queue;
 use crate::run::Run;
-use crate::system::{Programs, Start, System};
+use crate::system::Start;
 
 pub(crate) const READERS: u64 = 200;
 const BACKLOG_BYTES: u64 = 10_000_000;
@@ -23,9 +22,8 @@ const READ_TIMEOUT: Duration = Duration::from_secs(120);
 pub(crate) struct Checklist(Vec<bool>);
 
 /// Starts the system, publishes the backlog, and measures until every reader has all of it.
-pub(crate) async fn run(run: &Run, programs: &Programs, dir: &Path) -> Result<Figures> {
-    let scratch = TempDir::new_in(dir).context("create a directory for the data")?;
-    let system = System::start(run, programs, scratch.path()).await?;
+pub(crate) async fn run(run: &Run, launcher: &mut Launcher<'_>) -> Result<Figures> {
+    let system = launcher.start(run).await?;
     let count = queue::fill(&system, run, backlog(run)).await?;
     let read = async || {
         let mut reader = system.reader(Start::Earliest).await?;

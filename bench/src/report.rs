@@ -99,7 +99,9 @@ impl Report {
         let mut runs = self.runs();
         runs.retain(|run| run.kind.belongs_to(peer) && run.load.belongs_to(peer));
         let compares_builds = runs.iter().any(|run| run.build != Build::Main);
-        if compares_builds && runs.iter().all(|run| run.kind.is_hark()) {
+        // The table of NATS already has the rows that Hark shares with RabbitMQ.
+        let needs_peer = compares_builds || peer == Peer::RabbitMq;
+        if needs_peer && runs.iter().all(|run| run.kind.is_hark()) {
             return Vec::new();
         }
         runs.retain(|run| run.build == Build::Main);

@@ -81,6 +81,9 @@ pub(crate) enum Kind {
     Nats,
     /// NATS with `sync_interval: always`, which syncs every write.
     NatsSynced,
+    /// RabbitMQ's quorum queues with publisher confirms; acknowledges after fsync.
+    #[value(name = "rabbitmq")]
+    RabbitMq,
     /// Mosquitto with persistence: acknowledges from memory, and saves every 30 minutes.
     Mosquitto,
 }
@@ -113,6 +116,7 @@ pub(crate) struct FanOut {
 pub(crate) enum Peer {
     Kafka,
     Nats,
+    RabbitMq,
     Mosquitto,
 }
 
@@ -124,6 +128,15 @@ impl Load {
     /// Returns whether the publishers send batches as fast as the servers take them.
     pub(crate) const fn is_bulk(self) -> bool {
         matches!(self, Self::Produce | Self::Batches)
+    }
+
+    /// Returns whether the load measures acknowledged writes of healthy servers, with neither Kafka's protocol nor MQTT.
+    pub(crate) const fn waits_for_writes(self) -> bool {
+        self.is_queue()
+            || matches!(
+                self,
+                Self::Batches | Self::Singles | Self::Stream | Self::Beside | Self::Delivery
+            )
     }
 
     pub(crate) const fn is_kafka_only(self) -> bool {
@@ -144,7 +157,11 @@ impl Load {
 
     /// Returns whether this load is part of the comparison with `peer`.
     pub(crate) fn belongs_to(self, peer: Peer) -> bool {
-        peer == Peer::Mosquitto || !self.is_mosquitto_only()
+        match peer {
+            Peer::Kafka | Peer::Nats => !self.is_mosquitto_only(),
+            Peer::RabbitMq => Kind::RabbitMq.supports(self),
+            Peer::Mosquitto => true,
+        }
     }
 
     pub(crate) const fn needs_java(self) -> bool {
@@ -164,9 +181,13 @@ impl Kind {
     pub(crate) fn belongs_to(self, peer: Peer) -> bool {
         match self {
             Self::HarkKafka | Self::Kafka | Self::KafkaSynced => peer == Peer::Kafka,
-            Self::HarkMqtt => peer != Peer::Kafka,
+            Self::Hark | Self::HarkSocket | Self::HarkGrpc => {
+                matches!(peer, Peer::Nats | Peer::RabbitMq)
+            }
+            Self::HarkMqtt => matches!(peer, Peer::Nats | Peer::Mosquitto),
+            Self::NatsCore | Self::Nats | Self::NatsSynced => peer == Peer::Nats,
+            Self::RabbitMq => peer == Peer::RabbitMq,
             Self::Mosquitto => peer == Peer::Mosquitto,
-            _ => peer == Peer::Nats,
         }
     }
 
@@ -180,6 +201,7 @@ impl Kind {
             Self::Hark => !load.is_kafka_only() && !load.is_mqtt(),
             Self::HarkMqtt | Self::Mosquitto => load.is_mqtt(),
             Self::Nats | Self::NatsSynced => !load.is_kafka_only() && !load.is_mosquitto_only(),
+            Self::RabbitMq => load.waits_for_writes(),
             Self::NatsCore => matches!(load, Load::FanOut),
             Self::HarkSocket => matches!(load, Load::Singles | Load::Crash | Load::FanOut),
             Self::HarkGrpc => {
@@ -260,23 +282,24 @@ impl FanOut {
 }
 
 impl Peer {
-    pub(crate) const ALL: [Self; 3] = [Self::Kafka, Self::Nats, Self::Mosquitto];
+    pub(crate) const ALL: [Self; 4] = [Self::Kafka, Self::Nats, Self::RabbitMq, Self::Mosquitto];
 
     /// Returns the broker with its default settings.
     pub(crate) const fn kind(self) -> Kind {
         match self {
             Self::Kafka => Kind::Kafka,
             Self::Nats => Kind::Nats,
+            Self::RabbitMq => Kind::RabbitMq,
             Self::Mosquitto => Kind::Mosquitto,
         }
     }
 
-    /// Returns the broker with a sync for every write, if it has such a setting.
+    /// Returns the broker with a sync for every write, if that is a setting.
     pub(crate) const fn synced(self) -> Option<Kind> {
         match self {
             Self::Kafka => Some(Kind::KafkaSynced),
             Self::Nats => Some(Kind::NatsSynced),
-            Self::Mosquitto => None,
+            Self::RabbitMq | Self::Mosquitto => None,
         }
     }
 }
@@ -294,6 +317,7 @@ impl fmt::Display for Kind {
             Self::NatsCore => "NATS, core",
             Self::Nats => "NATS",
             Self::NatsSynced => "NATS, synced",
+            Self::RabbitMq => "RabbitMQ",
             Self::Mosquitto => "Mosquitto",
         })
     }

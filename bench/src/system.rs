@@ -1,21 +1,20 @@
-//! A common interface to Hark and NATS.
+//! A common interface to Hark, NATS and RabbitMQ.
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Result, bail};
 use bytes::Bytes;
 
-use crate::builds::Build;
 use crate::clock::{Clock, Tally};
-use crate::disk;
 use crate::hark;
 use crate::message::Messages;
 use crate::meter::Meter;
 use crate::nats;
+use crate::pipelined::Pipelined as _;
 use crate::process::Process;
-use crate::run::{Kind, Peer, Run};
+use crate::rabbitmq;
+use crate::run::Kind;
 
 /// Messages in flight per pipelining publisher.
 pub(crate) const IN_FLIGHT: usize = 256;
@@ -23,28 +22,12 @@ pub(crate) const IN_FLIGHT: usize = 256;
 const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Paths of the servers. Each is needed only if its system is measured.
-#[derive(Debug, clap::Args)]
-pub(crate) struct Programs {
-    /// A release build of hark.
-    #[arg(long, value_name = "FILE")]
-    hark: Option<PathBuf>,
-    /// The nats-server binary.
-    #[arg(long, value_name = "FILE")]
-    nats: Option<PathBuf>,
-    /// A directory with the jars of Apache Kafka's broker. Needs `java` on the path.
-    #[arg(long, value_name = "DIR")]
-    kafka: Option<PathBuf>,
-    /// The mosquitto binary.
-    #[arg(long, value_name = "FILE")]
-    mosquitto: Option<PathBuf>,
-}
-
 /// A running system with empty topics.
 #[derive(Debug)]
 pub(crate) enum System {
     Hark(hark::Cluster),
     Nats(nats::Cluster),
+    RabbitMq(rabbitmq::Queues),
 }
 
 /// A publisher with its own connection.
@@ -53,6 +36,7 @@ pub(crate) enum Writer {
     Hark(hark::Writer),
     Grpc(Box<hark::GrpcWriter>),
     Nats(nats::Writer),
+    RabbitMq(rabbitmq::Writer),
 }
 
 /// A reader of all partitions.
@@ -60,6 +44,7 @@ pub(crate) enum Reader {
     Hark(hark::Reader),
     Grpc(Box<hark::GrpcReader>),
     Nats(nats::Reader),
+    RabbitMq(rabbitmq::Reader),
 }
 
 /// A worker of the queue, with its own connection.
@@ -68,6 +53,7 @@ pub(crate) enum Worker {
     Hark(hark::Worker),
     Grpc(Box<hark::GrpcWorker>),
     Nats(Box<nats::Worker>),
+    RabbitMq(rabbitmq::Worker),
 }
 
 /// A reader's start position.
@@ -75,39 +61,6 @@ pub(crate) enum Worker {
 pub(crate) enum Start {
     Earliest,
     Latest,
-}
-
-impl Programs {
-    /// Returns the absolute path of the program or jars that a run measures.
-    pub(crate) fn of(&self, run: &Run) -> Result<PathBuf> {
-        match run.build {
-            Build::Main => self.path(run.kind),
-            Build::Other(path) => Ok(path.canonicalize()?),
-        }
-    }
-
-    /// Returns the absolute path of a system's program or jars.
-    pub(crate) fn path(&self, kind: Kind) -> Result<PathBuf> {
-        let (path, option) = match kind {
-            _ if kind.is_hark() => (&self.hark, "--hark"),
-            Kind::Kafka | Kind::KafkaSynced => (&self.kafka, "--kafka"),
-            Kind::Mosquitto => (&self.mosquitto, "--mosquitto"),
-            _ => (&self.nats, "--nats"),
-        };
-        let path = path
-            .as_ref()
-            .with_context(|| format!("{option} is needed to measure {kind}"))?;
-        path.canonicalize()
-            .with_context(|| format!("find {}", path.display()))
-    }
-
-    /// Returns the peers whose paths were given.
-    pub(crate) fn peers(&self) -> Vec<Peer> {
-        let kafka = self.kafka.iter().map(|_| Peer::Kafka);
-        let nats = self.nats.iter().map(|_| Peer::Nats);
-        let mosquitto = self.mosquitto.iter().map(|_| Peer::Mosquitto);
-        kafka.chain(nats).chain(mosquitto).collect()
-    }
 }
 
 impl Start {
@@ -121,18 +74,6 @@ impl Start {
 }
 
 impl System {
-    /// Starts the run's system with its data in `dir`.
-    pub(crate) async fn start(run: &Run, programs: &Programs, dir: &Path) -> Result<Self> {
-        let program = programs.of(run)?;
-        // Keeps the write-back of the previous run out of this one.
-        disk::sync(dir)?;
-        Ok(if run.kind.is_hark() {
-            Self::Hark(hark::Cluster::start(&program, dir, run).await?)
-        } else {
-            Self::Nats(nats::Cluster::start(&program, dir, run).await?)
-        })
-    }
-
     /// Connects publisher `index`. Publishers are spread over the nodes.
     pub(crate) async fn writer(&self, index: usize) -> Result<Writer> {
         match self {
@@ -150,6 +91,7 @@ impl System {
         Ok(match self {
             Self::Hark(cluster) => Writer::Hark(cluster.writer(index).await?),
             Self::Nats(cluster) => Writer::Nats(cluster.writer(index).await?),
+            Self::RabbitMq(queues) => Writer::RabbitMq(queues.writer(index).await?),
         })
     }
 
@@ -158,6 +100,7 @@ impl System {
         Ok(match self {
             Self::Hark(cluster) => Writer::Hark(cluster.neighbour().await?),
             Self::Nats(cluster) => Writer::Nats(cluster.neighbour().await?),
+            Self::RabbitMq(queues) => Writer::RabbitMq(queues.neighbour().await?),
         })
     }
 
@@ -170,6 +113,7 @@ impl System {
                 }
                 Self::Hark(cluster) => Reader::Hark(cluster.reader(start).await?),
                 Self::Nats(cluster) => Reader::Nats(cluster.reader(start).await?),
+                Self::RabbitMq(queues) => Reader::RabbitMq(queues.reader().await?),
             })
         })
         .await
@@ -180,6 +124,7 @@ impl System {
         until("create the queue", async || match self {
             Self::Hark(cluster) => cluster.create_queue().await,
             Self::Nats(cluster) => cluster.create_consumer().await,
+            Self::RabbitMq(_) => Ok(()),
         })
         .await
     }
@@ -193,6 +138,7 @@ impl System {
             }
             Self::Hark(cluster) => Worker::Hark(hark::Worker::open(cluster.address(index)?).await?),
             Self::Nats(cluster) => Worker::Nats(Box::new(cluster.worker(index).await?)),
+            Self::RabbitMq(queues) => Worker::RabbitMq(queues.worker(index).await?),
         })
     }
 
@@ -200,8 +146,8 @@ impl System {
     pub(crate) async fn unfinished(&self) -> Result<u64> {
         match self {
             Self::Hark(cluster) => cluster.unfinished().await,
-            // A work queue stream deletes each job that is acknowledged.
-            Self::Nats(cluster) => cluster.stored().await,
+            // These delete each job that is acknowledged.
+            Self::Nats(_) | Self::RabbitMq(_) => self.stored().await,
         }
     }
 
@@ -210,19 +156,23 @@ impl System {
         match self {
             Self::Hark(cluster) => cluster.stored().await,
             Self::Nats(cluster) => cluster.stored().await,
+            Self::RabbitMq(queues) => queues.stored().await,
         }
     }
 
     /// Kills the leader of the first partition.
     pub(crate) async fn kill_leader(&mut self) -> Result<()> {
-        let leader = until("find the leader", async || match self {
-            Self::Hark(cluster) => cluster.leader().await,
-            Self::Nats(cluster) => cluster.leader().await,
-        })
-        .await?;
-        let processes = match self {
-            Self::Hark(cluster) => &mut cluster.processes,
-            Self::Nats(cluster) => &mut cluster.processes,
+        let what = "find the leader";
+        let (leader, processes) = match self {
+            Self::Hark(cluster) => (
+                until(what, async || cluster.leader().await).await?,
+                &mut cluster.processes,
+            ),
+            Self::Nats(cluster) => (
+                until(what, async || cluster.leader().await).await?,
+                &mut cluster.processes,
+            ),
+            Self::RabbitMq(_) => bail!("other runs need the servers of RabbitMQ"),
         };
         match processes.get_mut(leader) {
             Some(process) => process.kill(),
@@ -244,6 +194,7 @@ impl System {
         match self {
             Self::Hark(cluster) => &cluster.processes,
             Self::Nats(cluster) => &cluster.processes,
+            Self::RabbitMq(queues) => &queues.cluster.processes,
         }
     }
 
@@ -252,6 +203,7 @@ impl System {
         match self {
             Self::Hark(cluster) => &cluster.addresses,
             Self::Nats(cluster) => &cluster.addresses,
+            Self::RabbitMq(queues) => &queues.cluster.addresses,
         }
     }
 }
@@ -264,6 +216,7 @@ impl Writer {
             Self::Hark(writer) => writer.publish(message).await,
             Self::Grpc(writer) => writer.publish(message).await,
             Self::Nats(writer) => writer.publish(message).await,
+            Self::RabbitMq(writer) => writer.publish(message).await,
         }
     }
 
@@ -273,6 +226,7 @@ impl Writer {
             Self::Hark(writer) => writer.publish_many(messages).await,
             Self::Grpc(_) => bail!("gRPC carries single messages"),
             Self::Nats(writer) => writer.publish_many(messages).await,
+            Self::RabbitMq(writer) => writer.publish_many(messages).await,
         }
     }
 
@@ -282,18 +236,20 @@ impl Writer {
             Self::Hark(writer) => writer.flood(messages, clock).await,
             Self::Grpc(writer) => writer.flood(messages, clock).await,
             Self::Nats(writer) => writer.flood(messages, clock).await,
+            Self::RabbitMq(writer) => writer.flood(messages, clock).await,
         }
     }
 }
 
 impl Worker {
     /// Acknowledges the jobs of the previous call and takes up to `max` more, in one round trip. Returns their numbers
-    /// once all acknowledgements are confirmed.
+    /// once all acknowledgements are confirmed. RabbitMQ does not confirm those of a worker's last call.
     pub(crate) async fn ack_and_take(&mut self, max: u64) -> Result<Vec<u64>> {
         match self {
             Self::Hark(worker) => worker.ack_and_take(max).await,
             Self::Grpc(worker) => worker.ack_and_take(max).await,
             Self::Nats(worker) => worker.ack_and_take(max).await,
+            Self::RabbitMq(worker) => worker.ack_and_take(max).await,
         }
     }
 }
@@ -305,6 +261,7 @@ impl Reader {
             Self::Hark(reader) => reader.next().await,
             Self::Grpc(reader) => reader.next().await,
             Self::Nats(reader) => reader.next().await,
+            Self::RabbitMq(reader) => reader.next().await,
         }
     }
 }

@@ -60,6 +60,7 @@ impl Decoder {
             | Kind::HarkMqtt
             | Kind::Kafka
             | Kind::KafkaSynced
+            | Kind::RabbitMq
             | Kind::Mosquitto => bail!("{kind} has no subscriber"),
         };
         let frames = Reassembly::default();

@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
@@ -39,6 +39,7 @@ impl Publisher {
                 System::Nats(cluster) => {
                     Connection::Nats(Box::new(cluster.pipeline(run.kind).await?))
                 }
+                System::RabbitMq(_) => bail!("{} has no fan-out load", run.kind),
             })
         };
         Ok(Self {

@@ -21,8 +21,9 @@ use super::topic::{TIMEOUT, Topic};
 use crate::figure::{Figures, Metric};
 use crate::meter::Meter;
 use crate::process::{Process, free_addresses};
+use crate::programs::Programs;
 use crate::run::{Kind, Run};
-use crate::system::{Programs, until};
+use crate::system::until;
 use crate::{disk, hark};
 
 const METADATA_TIMEOUT: Duration = Duration::from_secs(2);
@@ -58,7 +59,7 @@ impl Cluster {
         dir: &Path,
         settings: &[(String, String)],
     ) -> Result<(Self, Figures)> {
-        let scratch = TempDir::new_in(dir).context("create a directory for the data")?;
+        let scratch = disk::scratch(dir)?;
         let (addresses, peers) = free_addresses(run.nodes)?;
         let program = programs.of(run)?;
         let commands = if run.kind.is_hark() {

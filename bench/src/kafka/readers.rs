@@ -12,9 +12,9 @@ use super::pool::Pool;
 use super::topic::Topic;
 use crate::figure::Figures;
 use crate::plan::Plan;
+use crate::programs::Programs;
 use crate::readers::{Checklist, READERS, backlog};
 use crate::run::Run;
-use crate::system::Programs;
 
 pub(crate) async fn run(
     run: &Run,

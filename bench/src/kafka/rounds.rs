@@ -11,9 +11,9 @@ use super::{java, load};
 use crate::disk;
 use crate::figure::Figures;
 use crate::plan::Plan;
+use crate::programs::Programs;
 use crate::report::Report;
 use crate::run::{Kind, Load, Run};
-use crate::system::Programs;
 
 /// The topic on the cluster of one build.
 struct Target<'a> {

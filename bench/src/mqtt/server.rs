@@ -11,8 +11,9 @@ use tokio::time::timeout;
 
 use super::{SETUP_TIMEOUT, logins, packet};
 use crate::process::{Process, free_addresses};
+use crate::programs::Programs;
 use crate::run::{Kind, Load, Run};
-use crate::system::{Programs, until};
+use crate::system::until;
 use crate::{disk, hark, nats};
 
 /// Starts the server with its data in `dir`, and returns its MQTT address once it accepts a client.

@@ -53,7 +53,7 @@ pub(crate) fn svg(report: &Report) -> String {
         );
         let subject = match peer {
             Peer::Kafka | Peer::Nats => "time and memory",
-            Peer::Mosquitto => "time",
+            Peer::RabbitMq | Peer::Mosquitto => "time",
         };
         canvas.section(
             &format!("Hark ÷ {name}: {subject}, lower is better"),
@@ -79,7 +79,7 @@ impl Canvas {
         self.text(
             LABELS_WIDTH,
             "",
-            "Log scale. Only Hark syncs before an ack.",
+            "Log scale. Only Hark and RabbitMQ sync before an ack.",
         );
         self.y += ROW_HEIGHT;
     }
