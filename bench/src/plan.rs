@@ -17,7 +17,7 @@ pub(crate) struct Plan {
     #[arg(long, value_name = "N,…", value_delimiter = ',', num_args = 1.., default_values_t = [1, 3],
         value_parser = clap::value_parser!(u16).range(1..=5))]
     nodes: Vec<u16>,
-    /// Message sizes in bytes [default: 100,1000; only 100 for beside, crash, fan-out, transactions, share, the queues, MQTT and the synced peers; 1000 for readers; 800 for mqtt-retained].
+    /// Message sizes in bytes [default: 100,1000; only 100 for beside, crash, fan-out, transactions, share, the queues and MQTT; 1000 for readers; 800 for mqtt-retained].
     #[arg(long, value_name = "BYTES,…", value_delimiter = ',', num_args = 1..,
         value_parser = clap::value_parser!(u32).range(20..=500_000))]
     sizes: Vec<u32>,
@@ -37,7 +37,7 @@ pub(crate) struct Plan {
     /// Workloads to run [default: all].
     #[arg(long, value_name = "LOAD,…", value_delimiter = ',', num_args = 1..)]
     loads: Vec<Load>,
-    /// Systems to measure [default: those of --kafka, --nats, --rabbitmq and --mosquitto, and Hark over one protocol for each load, or three for fan-out].
+    /// Systems to measure [default: those of --kafka, --nats, --rabbitmq and --mosquitto, and Hark over one protocol for each load, two for singles and readers, or three for fan-out].
     #[arg(long, value_name = "SYSTEM,…", value_delimiter = ',', num_args = 1..)]
     systems: Vec<Kind>,
     /// Another build of hark to alternate with, or for bench/run also a Git revision; can be repeated, oldest first. Peers
@@ -72,7 +72,7 @@ impl Plan {
         for &nodes in &self.nodes {
             for &load in or_default(&self.loads, Load::value_variants()) {
                 for kind in self.systems_under(load, peers) {
-                    for &size in self.sizes_under(load, kind) {
+                    for &size in self.sizes_under(load) {
                         for &partitions in self.partitions_under(load) {
                             let run = |fan_out| Run {
                                 nodes,
@@ -118,12 +118,11 @@ impl Plan {
         systems
     }
 
-    fn sizes_under(&self, load: Load, kind: Kind) -> &[u32] {
+    fn sizes_under(&self, load: Load) -> &[u32] {
         let has_one_size = load.is_queue()
             || load.needs_java()
             || load.is_mqtt()
-            || matches!(load, Load::Beside | Load::Crash | Load::FanOut)
-            || matches!(kind, Kind::KafkaSynced | Kind::NatsSynced);
+            || matches!(load, Load::Beside | Load::Crash | Load::FanOut);
         let default: &[u32] = match load {
             Load::Readers => &[1000],
             Load::MqttRetained => &[800],
@@ -185,14 +184,14 @@ fn is_supported(run: &Run) -> bool {
 fn is_redundant(kind: Kind, load: Load) -> bool {
     match kind {
         Kind::Hark | Kind::HarkSocket if load == Load::FanOut => false,
-        Kind::Hark => load != Load::Readers && Kind::HarkGrpc.supports(load),
+        Kind::Hark if matches!(load, Load::Singles | Load::Readers) => false,
+        Kind::Hark => Kind::HarkGrpc.supports(load),
         Kind::HarkSocket => true,
         // Syncing changes neither reads nor failure detection. The topic's setting does not reach the coordinators' logs.
         Kind::KafkaSynced => {
             load.needs_java() || matches!(load, Load::ConsumeNew | Load::ConsumeOld | Load::Crash)
         }
-        // A sync matters most where a client waits for each message.
-        Kind::NatsSynced => !matches!(load, Load::Singles | Load::Delivery),
+        Kind::NatsSynced => !load.waits_for_writes(),
         _ => false,
     }
 }
@@ -216,7 +215,7 @@ fn parse_setting(text: &str) -> Result<(String, String)> {
 mod tests {
     use clap::Parser;
 
-    use super::{Peer, Plan};
+    use super::{Kind, Load, Peer, Plan};
 
     #[derive(Parser)]
     struct Line {
@@ -227,7 +226,7 @@ mod tests {
     #[test]
     fn explicit_lists_override_the_reduced_defaults() {
         for (line, peers, expected) in [
-            ("--loads produce", &Peer::ALL[..], 30),
+            ("--loads produce", &Peer::ALL[..], 36),
             ("--loads produce", &[Peer::Nats], 0),
             ("--loads consume-old", &Peer::ALL, 24),
             ("--loads crash", &Peer::ALL, 4),
@@ -267,6 +266,33 @@ mod tests {
     }
 
     #[test]
+    fn by_default_every_row_of_writes_has_peers_that_sync() {
+        let runs = Line::parse_from(["bench"]).plan.runs(&Peer::ALL);
+        for run in &runs {
+            let synced: &[Kind] = match (run.kind, run.load) {
+                (Kind::Kafka, Load::Produce | Load::Delivery) => &[Kind::KafkaSynced],
+                (Kind::Nats, load) if load.waits_for_writes() => {
+                    &[Kind::NatsSynced, Kind::RabbitMq]
+                }
+                _ => &[],
+            };
+            for &kind in synced {
+                assert!(runs.contains(&run.with_kind(kind)), "{run}: {kind}");
+            }
+        }
+    }
+
+    #[test]
+    fn single_messages_go_over_both_http_and_grpc() {
+        let line = Line::parse_from("bench --loads singles --sizes 100 --nodes 1".split(' '));
+        let kinds = Vec::from_iter(line.plan.runs(&[Peer::Nats]).iter().map(|run| run.kind));
+        assert_eq!(
+            kinds,
+            [Kind::Hark, Kind::HarkGrpc, Kind::Nats, Kind::NatsSynced]
+        );
+    }
+
+    #[test]
     fn other_builds_replace_the_peers_unless_these_are_named() {
         for (systems, expected) in [
             ("", "HarkGrpc Hark, HarkGrpc Cargo.toml, HarkGrpc run"),
@@ -277,7 +303,7 @@ mod tests {
             ("--systems hark", "Hark Hark, Hark Cargo.toml, Hark run"),
         ] {
             let line = format!(
-                "bench --against Cargo.toml --against run --loads singles --sizes 100 --nodes 1 {systems}"
+                "bench --against Cargo.toml --against run --loads stream --sizes 100 --nodes 1 {systems}"
             );
             let plan = Line::parse_from(line.split_whitespace()).plan;
             let runs = plan.runs(&Peer::ALL).into_iter();

@@ -6,6 +6,7 @@ mod fan_out;
 pub(crate) mod table;
 
 use std::io::Write as _;
+use std::iter::once;
 use std::sync::LazyLock;
 use std::time::Instant;
 
@@ -137,19 +138,23 @@ impl Report {
         Some(rate * f64::from(run.size) * f64::from(run.nodes) / limit)
     }
 
-    /// Returns Hark's median divided by that of the peer with its default settings.
-    fn ratio(&self, row: Row) -> Option<f64> {
-        let [hark, peer, _] = row.runs().map(|run| self.summary(run?, row.metric));
-        Some(hark?.median / peer?.median).filter(|ratio| ratio.is_normal())
+    /// Returns Hark's median divided by that of `peer`.
+    fn ratio(&self, row: Row, peer: Kind) -> Option<f64> {
+        let hark = self.summary(row.hark()?, row.metric)?;
+        let peer = self.summary(row.run.with_kind(peer), row.metric)?;
+        Some(hark.median / peer.median).filter(|ratio| ratio.is_normal())
     }
 }
 
 impl Row {
-    /// Returns the runs of Hark, of the peer, and of the synced peer.
-    fn runs(self) -> [Option<Run>; 3] {
-        let kinds = [Some(self.peer.kind()), self.peer.synced()];
-        let [peer, synced] = kinds.map(|kind| Some(self.run.with_kind(kind?)));
-        [self.run.kind.is_hark().then_some(self.run), peer, synced]
+    fn hark(self) -> Option<Run> {
+        self.run.kind.is_hark().then_some(self.run)
+    }
+
+    /// Returns the runs of Hark and of the peer's kinds, in the order of their columns.
+    fn runs(self) -> impl Iterator<Item = Option<Run>> {
+        let peers = self.peer.kinds().iter();
+        once(self.hark()).chain(peers.map(move |&kind| Some(self.run.with_kind(kind))))
     }
 
     fn label(self) -> String {

@@ -294,12 +294,13 @@ impl Peer {
         }
     }
 
-    /// Returns the broker with a sync for every write, if that is a setting.
-    pub(crate) const fn synced(self) -> Option<Kind> {
+    /// Returns the broker with its default settings, and then with a sync for every write if that is a setting.
+    pub(crate) const fn kinds(self) -> &'static [Kind] {
         match self {
-            Self::Kafka => Some(Kind::KafkaSynced),
-            Self::Nats => Some(Kind::NatsSynced),
-            Self::RabbitMq | Self::Mosquitto => None,
+            Self::Kafka => &[Kind::Kafka, Kind::KafkaSynced],
+            Self::Nats => &[Kind::Nats, Kind::NatsSynced],
+            Self::RabbitMq => &[Kind::RabbitMq],
+            Self::Mosquitto => &[Kind::Mosquitto],
         }
     }
 }

@@ -4,10 +4,12 @@ use std::collections::BTreeSet;
 
 use super::{Report, Row};
 use crate::figure::{Metric, number};
-use crate::run::Peer;
+use crate::run::{Kind, Peer};
 
 const MARGIN: f64 = 16.0;
 const LABELS_WIDTH: f64 = 300.0;
+/// The indentation of the label of a synced peer, whose bars are below those of its defaults.
+const INDENT: f64 = 16.0;
 const COLUMN_WIDTH: f64 = 280.0;
 const ROW_HEIGHT: f64 = 17.0;
 /// The length of a bar for a ratio of 2.
@@ -31,6 +33,14 @@ struct Canvas {
     y: f64,
 }
 
+/// Hark's ratio to one kind of a row's peer.
+#[derive(Debug, Clone, Copy)]
+struct Bar {
+    row: Row,
+    peer: Kind,
+    ratio: f64,
+}
+
 pub(crate) fn svg(report: &Report) -> String {
     let mut canvas = Canvas {
         elements: Vec::new(),
@@ -41,11 +51,8 @@ pub(crate) fn svg(report: &Report) -> String {
     for peer in Peer::ALL {
         let mut rows = report.rows(peer);
         rows.sort_by_key(|row| row.run.load);
-        let bars = rows
-            .into_iter()
-            .filter_map(|row| Some((row, report.ratio(row)?)));
-        let (rates, costs): (Vec<_>, Vec<_>) =
-            bars.partition(|(row, _)| row.metric == Metric::Rate);
+        let bars = rows.into_iter().flat_map(|row| bars(report, row));
+        let (rates, costs): (Vec<_>, Vec<_>) = bars.partition(|bar| bar.row.metric == Metric::Rate);
         let name = peer.kind();
         canvas.section(
             &format!("Hark ÷ {name}: throughput, higher is better"),
@@ -70,6 +77,13 @@ pub(crate) fn svg(report: &Report) -> String {
     )
 }
 
+fn bars(report: &Report, row: Row) -> impl Iterator<Item = Bar> {
+    row.peer.kinds().iter().filter_map(move |&peer| {
+        let ratio = report.ratio(row, peer)?;
+        Some(Bar { row, peer, ratio })
+    })
+}
+
 impl Canvas {
     fn legend(&mut self) {
         for (x, class) in [(MARGIN, "ahead"), (MARGIN + 120.0, "behind")] {
@@ -79,12 +93,12 @@ impl Canvas {
         self.text(
             LABELS_WIDTH,
             "",
-            "Log scale. Only Hark and RabbitMQ sync before an ack.",
+            "Log scale. Hark syncs before an ack, as do RabbitMQ and the peers marked “synced”.",
         );
         self.y += ROW_HEIGHT;
     }
 
-    fn section(&mut self, title: &str, bars: &[(Row, f64)]) {
+    fn section(&mut self, title: &str, bars: &[Bar]) {
         if bars.is_empty() {
             return;
         }
@@ -101,25 +115,45 @@ impl Canvas {
         self.y += ROW_HEIGHT + 4.0;
         let top = self.y;
         let mut drawn = BTreeSet::new();
-        let labels = bars.iter().map(|(row, _)| row.label());
+        let labels = bars.iter().map(|bar| bar.row.label());
         for (index, label) in labels.filter(|it| drawn.insert(it.clone())).enumerate() {
-            if index % 2 == 0 {
-                let y = self.y;
-                let width = self.width();
-                self.elements.push(format!(
-                    "<rect class='stripe' y='{y}' width='{width}' height='{ROW_HEIGHT}'/>"
-                ));
-            }
-            self.text(MARGIN, "", &label);
-            for (row, ratio) in bars.iter().filter(|(row, _)| row.label() == label) {
-                self.bar(*row, *ratio);
-            }
-            self.y += ROW_HEIGHT;
+            let bars = Vec::from_iter(bars.iter().copied().filter(|bar| bar.row.label() == label));
+            self.load(&label, &bars, index % 2 == 0);
         }
         self.scale(top);
     }
 
-    fn bar(&mut self, row: Row, ratio: f64) {
+    /// Draws the line of one load, and a second one if the synced peer was measured.
+    fn load(&mut self, label: &str, bars: &[Bar], is_striped: bool) {
+        let (defaults, synced): (Vec<Bar>, Vec<Bar>) =
+            bars.iter().partition(|bar| bar.peer == bar.row.peer.kind());
+        self.line(MARGIN, label, &defaults, is_striped);
+        if let Some(bar) = synced.first() {
+            self.line(
+                MARGIN + INDENT,
+                &format!("÷ {}", bar.peer),
+                &synced,
+                is_striped,
+            );
+        }
+    }
+
+    fn line(&mut self, x: f64, label: &str, bars: &[Bar], is_striped: bool) {
+        if is_striped {
+            let y = self.y;
+            let width = self.width();
+            self.elements.push(format!(
+                "<rect class='stripe' y='{y}' width='{width}' height='{ROW_HEIGHT}'/>"
+            ));
+        }
+        self.text(x, "", label);
+        for bar in bars {
+            self.bar(*bar);
+        }
+        self.y += ROW_HEIGHT;
+    }
+
+    fn bar(&mut self, Bar { row, ratio, .. }: Bar) {
         let x = self.axis(row.run.nodes);
         let (width, tip) = extent(ratio);
         let is_ahead = (ratio > 1.0) == (row.metric == Metric::Rate);
@@ -201,6 +235,29 @@ mod tests {
     fn reciprocal_ratios_get_bars_of_equal_length() {
         let expected = [(30.0, 0.0), (-30.0, 0.0), (120.0, 7.0), (-120.0, -7.0)];
         assert_eq!([2.0, 0.5, 100.0, 0.01].map(extent), expected);
+    }
+
+    #[test]
+    fn a_synced_peer_gets_a_bar_below_that_of_its_defaults() {
+        let sample = |(kind, rate)| {
+            let run = Run::servers(kind, 1).with_load(Load::Produce);
+            (run, vec![(Metric::Rate, rate)])
+        };
+        let samples = [
+            (Kind::HarkKafka, 2.0),
+            (Kind::Kafka, 4.0),
+            (Kind::KafkaSynced, 1.0),
+        ];
+        let report = Report {
+            samples: samples.map(sample).into(),
+            ..Report::default()
+        };
+        let text = svg(&report);
+        let places = [">produce", ">0.50<", ">÷ Kafka, synced<", ">2.00<"].map(|it| text.find(it));
+        assert!(
+            places.iter().all(Option::is_some) && places.is_sorted(),
+            "{text}"
+        );
     }
 
     #[test]

@@ -39,32 +39,32 @@ pub(crate) fn markdown(report: &Report) -> String {
 }
 
 fn head(peer: Peer) -> String {
-    let (synced, alignment) = match peer.synced() {
-        Some(kind) => (format!(" {kind} |"), "--:|"),
-        None => (String::new(), ""),
-    };
-    let peer = peer.kind();
+    let kinds = peer.kinds();
+    let mut figures = vec!["Hark".to_owned()];
+    figures.extend(kinds.iter().map(ToString::to_string));
+    figures.extend(kinds.iter().map(|kind| format!("Hark ÷ {kind}")));
     let details = DETAILS.map(|metric| format!("{},{}", metric.name(), metric.unit()));
     format!(
-        "\n## Compared with {peer}\n\n\
-         | nodes | load | Hark | {peer} |{synced} Hark ÷ {peer} | {} |\n\
-         |---|---|--:|--:|{alignment}--:|---|---|---|---|\n",
-        details.join(" | ")
+        "\n## Compared with {}\n\n\
+         | nodes | load | {} | {} |\n\
+         |---|---|{}---|---|---|---|\n",
+        peer.kind(),
+        figures.join(" | "),
+        details.join(" | "),
+        "--:|".repeat(figures.len())
     )
 }
 
 fn line(report: &Report, row: Row) -> String {
     let mut cells = vec![row.run.nodes.to_string(), row.label()];
-    let systems = if row.peer.synced().is_some() { 3 } else { 2 };
-    let runs = row.runs().into_iter().take(systems);
     cells.extend(
-        runs.map(|run| run.map_or_else(String::new, |run| headline(report, run, row.metric))),
+        row.runs()
+            .map(|run| run.map_or_else(String::new, |run| headline(report, run, row.metric))),
     );
-    cells.push(
-        report
-            .ratio(row)
-            .map_or_else(String::new, |ratio| format!("**{}**", number(ratio))),
-    );
+    cells.extend(row.peer.kinds().iter().map(|&kind| {
+        let ratio = report.ratio(row, kind);
+        ratio.map_or_else(String::new, |ratio| format!("**{}**", number(ratio)))
+    }));
     cells.extend(DETAILS.map(|metric| match (row.metric, metric) {
         (Metric::Rate, _) | (Metric::P50, Metric::ServerCpu | Metric::ClientCpu) => {
             detail(report, row, metric)
@@ -130,7 +130,7 @@ pub(super) fn headline(report: &Report, run: Run, metric: Metric) -> String {
 fn detail(report: &Report, row: Row, metric: Metric) -> String {
     let summaries = row.runs().map(|run| report.summary(run?, metric));
     let texts = summaries.map(|it| it.map_or_else(|| "–".to_owned(), |it| number(it.median)));
-    texts
+    Vec::from_iter(texts)
         .join(" / ")
         .trim_end_matches(['–', '/', ' '])
         .to_owned()
@@ -156,9 +156,36 @@ mod tests {
             ..Report::default()
         };
         let text = markdown(&report);
-        let expected = "---|\n| 1 | produce, 100 B, 1 partition | 200/s ±10% | 400/s | (1 failed) | **0.50** \
+        let expected = "---|\n| 1 | produce, 100 B, 1 partition | 200/s ±10% | 400/s | (1 failed) | **0.50** |  \
                         | 1.00 / 1.00 |  |  |  |\n";
         assert!(text.ends_with(expected), "{text}");
+    }
+
+    #[test]
+    fn each_peer_that_syncs_gets_a_ratio() {
+        let sample = |(kind, rate)| {
+            let run = Run::servers(kind, 1).with_load(Load::Singles);
+            (run, vec![(Metric::Rate, rate)])
+        };
+        let samples = [
+            (Kind::Hark, 200.0),
+            (Kind::Nats, 400.0),
+            (Kind::NatsSynced, 100.0),
+            (Kind::RabbitMq, 160.0),
+        ];
+        let report = Report {
+            samples: samples.map(sample).into(),
+            ..Report::default()
+        };
+        let text = markdown(&report);
+        for expected in [
+            "| Hark | NATS | NATS, synced | Hark ÷ NATS | Hark ÷ NATS, synced |",
+            "(HTTP) | 200/s | 400/s | 100/s | **0.50** | **2.00** |",
+            "| Hark | RabbitMQ | Hark ÷ RabbitMQ |",
+            "(HTTP) | 200/s | 160/s | **1.25** |",
+        ] {
+            assert!(text.contains(expected), "{text}");
+        }
     }
 
     #[test]
@@ -193,7 +220,7 @@ mod tests {
         };
         let text = markdown(&report);
         for expected in [
-            "| 200/s | (set-up timed out after 60 s) |  |  |  |  |  |  |\n",
+            "| 200/s | (set-up timed out after 60 s) |  |  |  |  |  |  |  |\n",
             "| Hark | Mosquitto | Hark ÷ Mosquitto |",
             "| 200/s | 100/s (7 undelivered) | **2.00** |  |  |  |  |\n",
         ] {
