@@ -16,6 +16,8 @@ const ROW_HEIGHT: f64 = 17.0;
 const DOUBLING_WIDTH: f64 = 30.0;
 /// Longer bars are cut off, and end in a point.
 const BAR_WIDTH_MAX: f64 = 4.0 * DOUBLING_WIDTH;
+/// A peer that takes less than this share of Hark's background load gets a remark.
+const SUSTAINED_SHARE: f64 = 0.8;
 /// The chart has its own background, so it stays readable if the page's theme differs from the system's.
 const STYLE: &str = "<style>
 text{font:12px -apple-system,'Segoe UI',Helvetica,Arial,sans-serif;fill:#1f2328}
@@ -39,6 +41,8 @@ struct Bar {
     row: Row,
     peer: Kind,
     ratio: f64,
+    /// The peer's background load in MB/s, if it did not sustain that of Hark.
+    lighter_background: Option<f64>,
 }
 
 pub(crate) fn svg(report: &Report) -> String {
@@ -80,7 +84,14 @@ pub(crate) fn svg(report: &Report) -> String {
 fn bars(report: &Report, row: Row) -> impl Iterator<Item = Bar> {
     row.peer.kinds().iter().filter_map(move |&peer| {
         let ratio = report.ratio(row, peer)?;
-        Some(Bar { row, peer, ratio })
+        let background = |run| Some(report.summary(run, Metric::Background)?.median);
+        let sustained = background(row.run).unwrap_or_default() * SUSTAINED_SHARE;
+        Some(Bar {
+            row,
+            peer,
+            ratio,
+            lighter_background: background(row.run.with_kind(peer)).filter(|it| *it < sustained),
+        })
     })
 }
 
@@ -153,17 +164,18 @@ impl Canvas {
         self.y += ROW_HEIGHT;
     }
 
-    fn bar(&mut self, Bar { row, ratio, .. }: Bar) {
+    fn bar(&mut self, bar: Bar) {
+        let Bar { row, ratio, .. } = bar;
         let x = self.axis(row.run.nodes);
         let (width, tip) = extent(ratio);
         let is_ahead = (ratio > 1.0) == (row.metric == Metric::Rate);
         self.shape(x, width, tip, if is_ahead { "ahead" } else { "behind" });
-        let remark = if row.is_partial {
-            " (peer timed out)"
-        } else {
-            ""
+        let remark = match bar.lighter_background {
+            _ if row.is_partial => " (peer timed out)".to_owned(),
+            Some(rate) => format!(" (at {rate:.0} MB/s)"),
+            None => String::new(),
         };
-        let text = number(ratio) + remark;
+        let text = number(ratio) + &remark;
         if ratio > 1.0 {
             self.text(x - 5.0, "text-anchor='end'", &text);
         } else {
@@ -256,6 +268,28 @@ mod tests {
         let places = [">produce", ">0.50<", ">÷ Kafka, synced<", ">2.00<"].map(|it| text.find(it));
         assert!(
             places.iter().all(Option::is_some) && places.is_sorted(),
+            "{text}"
+        );
+    }
+
+    #[test]
+    fn a_bar_names_a_background_load_that_the_peer_did_not_sustain() {
+        let sample = |(kind, rate)| {
+            let run = Run::servers(kind, 1).with_load(Load::Beside);
+            (run, vec![(Metric::P50, 1.0), (Metric::Background, rate)])
+        };
+        let samples = [
+            (Kind::Hark, 20.0),
+            (Kind::Nats, 19.0),
+            (Kind::NatsSynced, 3.0),
+        ];
+        let report = Report {
+            samples: samples.map(sample).into(),
+            ..Report::default()
+        };
+        let text = svg(&report);
+        assert!(
+            text.contains(">1.00<") && text.contains(">1.00 (at 3 MB/s)<"),
             "{text}"
         );
     }
