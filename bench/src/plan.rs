@@ -17,7 +17,7 @@ pub(crate) struct Plan {
     #[arg(long, value_name = "N,…", value_delimiter = ',', num_args = 1.., default_values_t = [1, 3],
         value_parser = clap::value_parser!(u16).range(1..=5))]
     nodes: Vec<u16>,
-    /// Message sizes in bytes [default: 100,1000; only 100 for beside, crash, fan-out, transactions, share, the queues and MQTT; 1000 for readers; 800 for mqtt-retained].
+    /// Message sizes in bytes [default: 100,1000; only 100 for beside, delivery, crash, fan-out, transactions, share, the queues and MQTT; 1000 for readers; 800 for mqtt-retained].
     #[arg(long, value_name = "BYTES,…", value_delimiter = ',', num_args = 1..,
         value_parser = clap::value_parser!(u32).range(20..=500_000))]
     sizes: Vec<u32>,
@@ -30,7 +30,7 @@ pub(crate) struct Plan {
     #[arg(long, value_name = "N,…", value_delimiter = ',', num_args = 1.., default_values_t = [1000, 10_000],
         value_parser = clap::value_parser!(u32).range(1..=100_000))]
     subscribers: Vec<u32>,
-    /// Published messages per second for fan-out [default: 10,1000 for 1000 subscribers; 1,10,100 for 10000].
+    /// Published messages per second for fan-out [default: 10,1000 for 1000 subscribers; 1,100 for 10000].
     #[arg(long, value_name = "N,…", value_delimiter = ',', num_args = 1..,
         value_parser = clap::value_parser!(u32).range(1..=100_000))]
     rates: Vec<u32>,
@@ -122,7 +122,10 @@ impl Plan {
         let has_one_size = load.is_queue()
             || load.needs_java()
             || load.is_mqtt()
-            || matches!(load, Load::Beside | Load::Crash | Load::FanOut);
+            || matches!(
+                load,
+                Load::Beside | Load::Delivery | Load::Crash | Load::FanOut
+            );
         let default: &[u32] = match load {
             Load::Readers => &[1000],
             Load::MqttRetained => &[800],
@@ -148,10 +151,9 @@ impl Plan {
         }
         let mut fan_outs = Vec::new();
         for &subscribers in &self.subscribers {
-            // The lowest and highest rates give about 10,000 and 1,000,000 deliveries per second.
+            // The rates give about 10,000 and 1,000,000 deliveries per second.
             let default = [
                 (10_000 / subscribers).clamp(1, 10),
-                10,
                 (1_000_000 / subscribers).min(1000),
             ];
             let rates = or_default(&self.rates, &default).iter();
@@ -230,7 +232,9 @@ mod tests {
             ("--loads produce", &[Peer::Nats], 0),
             ("--loads consume-old", &Peer::ALL, 24),
             ("--loads crash", &Peer::ALL, 4),
-            ("--loads fan-out", &Peer::ALL, 50),
+            ("--loads fan-out", &Peer::ALL, 40),
+            ("--loads delivery", &Peer::ALL, 14),
+            ("--loads delivery --sizes 100,1000", &Peer::ALL, 28),
             ("--loads readers", &Peer::ALL, 4),
             ("--loads batches", &[Peer::RabbitMq], 8),
             ("--loads batches --systems rabbitmq --partitions 16", &[], 0),

@@ -20,6 +20,7 @@ use crate::run::{Kind, Load, Peer, Run};
 /// A run whose results differ by more than this share of their median gets extra rounds.
 const RANGE_MAX: f64 = 0.3;
 pub(crate) const EXTRA_ROUNDS: u32 = 2;
+const SLOW_CONSUMERS_MIN: u32 = 10_000;
 
 #[derive(Debug, Default)]
 pub(crate) struct Report {
@@ -68,7 +69,13 @@ impl Report {
         if self.unsupported.contains(run) || run.load.is_mqtt() && self.has_timed_out(run) {
             return false;
         }
+        // Mosquitto's next save lies beyond these long runs, so every round finds no writes.
+        if run.kind == Kind::Mosquitto && matches!(run.load, Load::MqttTrickle | Load::MqttLinger) {
+            return round == 0;
+        }
+
         let headline = match run.load {
+            Load::FanOut if is_slow_to_subscribe(run) => None,
             // A round that times out is long, and its figures cover only a part of the deliveries.
             Load::FanOut => match self.summary(*run, Metric::Undelivered) {
                 Some(undelivered) if undelivered.total > 0.0 => None,
@@ -162,6 +169,12 @@ impl Row {
     }
 }
 
+/// Returns whether a JetStream cluster must create so many consumers that a round takes over a minute.
+fn is_slow_to_subscribe(run: &Run) -> bool {
+    let is_jetstream = matches!(run.kind, Kind::Nats | Kind::NatsSynced);
+    is_jetstream && run.nodes > 1 && run.fan_out.subscribers >= SLOW_CONSUMERS_MIN
+}
+
 fn label(run: Run, metric: Metric) -> String {
     let protocol = match run.kind {
         Kind::Hark => " (HTTP)",
@@ -202,6 +215,7 @@ pub(crate) fn note(text: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::run::FanOut;
 
     #[test]
     fn only_a_run_whose_rounds_differ_gets_extra_ones() {
@@ -213,6 +227,32 @@ mod tests {
             };
             let rounds = (0..9).filter(|round| report.needs_round(&run, *round, 3));
             assert_eq!(rounds.count(), expected);
+        }
+    }
+
+    #[test]
+    fn the_longest_runs_of_peers_get_fewer_rounds() {
+        for (kind, nodes, load, expected) in [
+            (Kind::Nats, 3, Load::FanOut, 3),
+            (Kind::Nats, 1, Load::FanOut, 5),
+            (Kind::Hark, 3, Load::FanOut, 5),
+            (Kind::Mosquitto, 1, Load::MqttTrickle, 1),
+            (Kind::HarkMqtt, 1, Load::MqttTrickle, 5),
+        ] {
+            let run = Run {
+                fan_out: FanOut {
+                    subscribers: 10_000,
+                    rate: 1,
+                },
+                ..Run::servers(kind, nodes).with_load(load)
+            };
+            let figures = |value| vec![(Metric::ServerCpu, value), (Metric::DiskWrites, value)];
+            let report = Report {
+                samples: [1.0, 2.0].map(|value| (run, figures(value))).into(),
+                ..Report::default()
+            };
+            let rounds = (0..9).filter(|round| report.needs_round(&run, *round, 3));
+            assert_eq!(rounds.count(), expected, "{run}");
         }
     }
 }
