@@ -64,10 +64,18 @@ pub(super) const MUTANTS: &[Mutant] = &[
     Mutant {
         name: "run-not-synced",
         file: IN_PLACE,
-        find: "self.disk.sync_files(&files, SYNCS_AT_ONCE);",
+        find: "file.sync_data();",
         replace: "std::io::Result::Ok(());",
         caught_by: &["S1", "S2", "S3"],
         why: "the journal's sync seems to cover the whole group",
+    },
+    Mutant {
+        name: "uncached-run-not-synced",
+        file: IN_PLACE,
+        find: "file.sync_data();",
+        replace: "if run.expects_reads { file.sync_data() } else { Ok(()) };",
+        caught_by: &["S1", "S2", "S3"],
+        why: "a write that bypasses the page cache seems to be on disk, although the drive has a cache too",
     },
     Mutant {
         name: "run-in-an-unlisted-segment",

@@ -11,13 +11,13 @@
 //!
 //! Large appends bypass the journal: [`Log::in_place_step`] writes them *in place*, that is, straight into their
 //! segments, while the commits of other partitions continue. The journal then records only the segment's new *extent*
-//! (its valid length and end offset).
+//! (its valid length and end offset). Several threads run this step, each for another partition.
 //!
 //! The journal is a ring of reusable files. [`Log::make_journal_step`] preallocates the next file before it is needed.
 //! A checkpoint *covers* a group if recovery no longer needs to replay that group.
 //!
-//! Lock order: `writing_in_place`, `checkpointing`, `flushing`, `making`, `journal`, `queue`, `partitions`, one partition's
-//! state, then `garbage` or one segment's state. The first five are held across disk I/O, so readers and `append` never take them.
+//! Lock order: `checkpointing`, `flushing`, `making`, `journal`, `queue`, `partitions`, one partition's
+//! state, then `garbage` or one segment's state. The first four are held across disk I/O, so readers and `append` never take them.
 //!
 //! Start with the steps in `commit.rs`, `flush.rs` and `checkpoint.rs`. `recover.rs` is crash recovery; `group.rs` and
 //! `stored.rs` define the formats.
@@ -99,7 +99,6 @@ pub struct Log {
     sealer: Option<Arc<Sealer>>,
     partitions: RwLock<SortedMap<PartitionId, Arc<Partition>>>,
     queue: Mutex<Queue>,
-    writing_in_place: Mutex<()>,
     /// The next journal file, while it is being preallocated.
     making: Mutex<Option<Preallocation>>,
     /// The latest result of [`Journal::is_file_ending`]. The preallocation step reads it here, because a busy commit
@@ -110,7 +109,8 @@ pub struct Log {
     journal: Mutex<Journal>,
     backlog: Mutex<Backlog>,
     flushing: Mutex<FlushState>,
-    checkpointing: Mutex<CheckpointState>,
+    /// Exclusive for a checkpoint, and shared by the in-place steps.
+    checkpointing: RwLock<CheckpointState>,
     garbage: Mutex<PendingDeletions>,
     files: SegmentFileCache,
     /// The sequence number of the first journal group that the latest checkpoint does not cover.

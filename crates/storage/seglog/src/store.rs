@@ -144,6 +144,17 @@ pub trait Appender {
         batch: Batch,
         done: AppendDone,
     ) -> Result<(), AppendError>;
+
+    /// Like [`Self::append`], for a batch that is unlikely to be read soon, such as a follower's. The store need not keep
+    /// it in the page cache.
+    fn append_uncached(
+        &self,
+        partition: PartitionId,
+        batch: Batch,
+        done: AppendDone,
+    ) -> Result<(), AppendError> {
+        self.append(partition, batch, done)
+    }
 }
 
 pub trait Reader {

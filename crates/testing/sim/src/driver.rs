@@ -162,7 +162,13 @@ impl Driver {
         let history = Arc::clone(&self.history);
         let disk = self.disk.another_process();
         let done = Box::new(move |result| history.lock().done(id, result, disk.op_count()));
-        match log.append(partition, batch, done) {
+        // Alternate between a leader's appends and a follower's, which are written in place differently.
+        let appended = if self.now_ms % 2 == 0 {
+            log.append(partition, batch, done)
+        } else {
+            log.append_uncached(partition, batch, done)
+        };
+        match appended {
             Ok(()) => self.history.lock().taken(),
             Err(error) => {
                 self.history.lock().not_taken(place, id);

@@ -176,7 +176,7 @@ impl Replica {
         });
 
         let offered = self.offers_unsynced().then(|| batch.clone());
-        self.pass_to_store(store, batch, done)?;
+        self.pass_to_store(log, store, batch, done)?;
         if let Some(batch) = offered {
             self.offer(attempt, batch);
         }
@@ -191,13 +191,19 @@ impl Replica {
 
     pub(super) fn pass_to_store(
         &self,
+        log: &Log,
         store: &dyn Store,
         batch: Batch,
         done: AppendDone,
     ) -> Result<(), AppendError> {
         let base = batch.header().base_offset;
         self.note_in_transactions(&batch);
-        let accepted = store.append(self.id, batch, done);
+        // Readers go to a partition's leader, but to any replica of a gossip topic.
+        let accepted = if log.leads || self.is_origin_log() {
+            store.append(self.id, batch, done)
+        } else {
+            store.append_uncached(self.id, batch, done)
+        };
         accepted.inspect_err(|_| self.roll_back_transactions(base))
     }
 

@@ -84,7 +84,7 @@ impl Replica {
             drop(admission);
         });
 
-        self.pass_to_store(store, batch, done).ok()?;
+        self.pass_to_store(log, store, batch, done).ok()?;
         self.context.counts.appends.start();
 
         log.next = header.next_offset();

@@ -66,7 +66,7 @@ impl Log {
     }
 
     pub(super) fn save(&self, save: CheckpointMode) -> StepOutcome {
-        self.save_after(&mut self.checkpointing.lock(), save)
+        self.save_after(&mut self.checkpointing.write(), save)
     }
 
     pub(super) fn save_after(

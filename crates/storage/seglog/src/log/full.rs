@@ -54,7 +54,7 @@ impl Log {
         if self.checkpoint_step() == StepOutcome::Blocked || self.poison.is_set() {
             return StepOutcome::Blocked;
         }
-        if self.make_reserve(&self.checkpointing.lock()).is_err() {
+        if self.make_reserve(&self.checkpointing.write()).is_err() {
             return StepOutcome::Blocked;
         }
         self.queue.lock().resume(stops);
@@ -143,7 +143,7 @@ impl Log {
         if !self.reserve_released.load(Ordering::Relaxed) || self.poison.is_set() {
             return;
         }
-        self.make_what_fits(&self.checkpointing.lock());
+        self.make_what_fits(&self.checkpointing.write());
     }
 
     fn make_what_fits(&self, alone: &CheckpointState) {
@@ -181,7 +181,7 @@ impl Log {
     /// disk-full state if it does not fit.
     pub(super) fn renew_reserve(&self) {
         let made = self.release_reserve().is_ok()
-            && match self.make_reserve(&self.checkpointing.lock()) {
+            && match self.make_reserve(&self.checkpointing.write()) {
                 Err(error) => !files::durable::is_full(&error),
                 Ok(()) => true,
             };

@@ -28,7 +28,7 @@ pub struct LogOptions {
     ///
     /// A longer time is used during a slow, steady stream of appends; see `trickle.rs`.
     pub idle_mark_after: Duration,
-    /// The maximum number of open segment files, at least 2. Each running read may hold one more.
+    /// The maximum number of open segment files, at least 2. Each running read or write in place may hold one more.
     pub open_files_max: usize,
     pub partitions_max: usize,
     /// The disk space that is set aside so that checkpoints, partition drops and compaction still work on a full disk.

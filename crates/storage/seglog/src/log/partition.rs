@@ -21,6 +21,8 @@ pub(super) struct Partition {
     pub(super) state: Mutex<State>,
     pub(super) queued: QueuedAppends,
     position: QueuePosition,
+    /// True if the next large run should stay in the page cache.
+    expects_reads: AtomicBool,
 }
 
 /// The partition's state as it will be once its queued changes are committed. It is accessed only under the queue lock,
@@ -77,9 +79,20 @@ impl Partition {
             state: Mutex::new(state),
             queued: QueuedAppends::default(),
             position: QueuePosition::default(),
+            expects_reads: AtomicBool::new(false),
         };
         partition.queue_from(flushed);
         partition
+    }
+
+    /// Keeps the next large run in the page cache. Every read calls this, so a follower with readers caches its runs too.
+    pub(super) fn expect_reads(&self) {
+        self.expects_reads.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns true if [`Self::expect_reads`] was called since the previous call of this function.
+    pub(super) fn take_expects_reads(&self) -> bool {
+        self.expects_reads.swap(false, Ordering::Relaxed)
     }
 
     /// Sets the offset that the next append must have.

@@ -30,6 +30,15 @@ impl Appender for LogStore {
     ) -> Result<(), AppendError> {
         self.log.append(partition, batch, done)
     }
+
+    fn append_uncached(
+        &self,
+        partition: PartitionId,
+        batch: Batch,
+        done: AppendDone,
+    ) -> Result<(), AppendError> {
+        self.log.append_uncached(partition, batch, done)
+    }
 }
 
 impl Log {
@@ -43,7 +52,28 @@ impl Log {
         done: AppendDone,
     ) -> Result<(), AppendError> {
         let target = self.partition(partition).ok_or(AppendError::NoPartition)?;
-        let sealed = Frame::store(partition, batch, self.sealer.as_deref())
+        target.expect_reads();
+        self.enqueue(&target, batch, done)
+    }
+
+    /// Implements [`crate::Appender::append_uncached`].
+    pub fn append_uncached(
+        &self,
+        partition: PartitionId,
+        batch: Batch,
+        done: AppendDone,
+    ) -> Result<(), AppendError> {
+        let target = self.partition(partition).ok_or(AppendError::NoPartition)?;
+        self.enqueue(&target, batch, done)
+    }
+
+    fn enqueue(
+        &self,
+        target: &Arc<Partition>,
+        batch: Batch,
+        done: AppendDone,
+    ) -> Result<(), AppendError> {
+        let sealed = Frame::store(target.id, batch, self.sealer.as_deref())
             .map_err(|error| AppendError::Stopped(error.to_string()))?;
         let stored = StoredBatch::sound(sealed);
 
@@ -57,17 +87,18 @@ impl Log {
         queue.check_open()?;
         target.continue_queue(&stored.header)?;
         queue.push(Item {
-            partition: target,
+            partition: Arc::clone(target),
             change: Change::Append(stored),
             done: Some(done),
         });
-        let is_large = queue.items.back().is_some_and(|it| queue.is_in_run(it));
+        let is_large = target.queued.is_large(queue.run_bytes_min);
         drop(queue);
 
-        if is_large {
-            self.wakes.in_place.notify();
-        } else {
+        // If the partition has a commit in progress, its end wakes the in-place step.
+        if !is_large {
             self.wakes.commit.notify();
+        } else if !target.queued.is_committing() {
+            self.wakes.in_place.notify();
         }
         Ok(())
     }

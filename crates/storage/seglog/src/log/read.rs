@@ -65,7 +65,9 @@ impl Log {
         from: Offset,
         max_bytes: usize,
     ) -> Result<Vec<Batch>, ReadError> {
-        let batches = read(self, &*self.readable(partition)?, from, max_bytes)?;
+        let partition = self.readable(partition)?;
+        partition.expect_reads();
+        let batches = read(self, &partition, from, max_bytes)?;
         Ok(trim_leading_gap(batches, from))
     }
 }

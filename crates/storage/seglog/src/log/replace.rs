@@ -78,7 +78,7 @@ impl Log {
         offsets: &Range<Offset>,
         batches: &mut dyn Iterator<Item = Result<Batch, ReadError>>,
     ) -> Result<(), StoreError> {
-        let mut last = self.checkpointing.lock();
+        let mut last = self.checkpointing.write();
         // Block flushing, which would use the freed space.
         let mut flushing = self.flushing.lock();
         let replaced = self

@@ -55,7 +55,7 @@ impl Log {
         };
 
         // These locks exclude other syncs of the segment, and other writes to it.
-        let _checkpointing = self.checkpointing.lock();
+        let _checkpointing = self.checkpointing.write();
         let flushing = self.flushing.lock();
         if let Some(reason) = self.poison.reason() {
             return Err(StoreError::Stopped(reason));

@@ -32,15 +32,19 @@ const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(10);
 /// Throttles preallocation: the pause after each piece is this multiple of the time that the piece took to write. There
 /// is no pause while commits are waiting for the file.
 const PREALLOCATION_PAUSE_FACTOR: u32 = 15;
+/// The number of large runs that are written and synced at the same time.
+const IN_PLACE_THREADS: usize = 4;
 const UNTIL_WOKEN: Duration = Duration::from_secs(3600);
 
 #[derive(Debug)]
 pub struct LogStore {
     pub(super) log: Arc<Log>,
     stopping: Arc<StopFlags>,
-    /// The threads in shutdown order. The first call of `close` joins them.
-    threads: Mutex<Vec<JoinHandle<()>>>,
+    /// The threads of each step, in shutdown order. The first call of `close` joins them.
+    threads: Mutex<[Vec<JoinHandle<()>>; 5]>,
 }
+
+type StepLoop = fn(&Log, &StopFlags);
 
 #[derive(Debug, Default)]
 struct StopFlags {
@@ -63,14 +67,17 @@ impl LogStore {
             stopping: Arc::default(),
             threads: Mutex::default(),
         };
-        for (name, run) in [
-            ("log-commit", run_commit as fn(&Log, &StopFlags)),
-            ("log-in-place", run_in_place),
-            ("log-flush", run_flush),
-            ("log-checkpoint", run_checkpoint),
-            ("log-journal", run_journal),
-        ] {
-            store.start(name, run)?;
+        let steps = [
+            ("log-commit", run_commit as StepLoop, 1),
+            ("log-in-place", run_in_place, IN_PLACE_THREADS),
+            ("log-flush", run_flush, 1),
+            ("log-checkpoint", run_checkpoint, 1),
+            ("log-journal", run_journal, 1),
+        ];
+        for (threads, (name, run, count)) in store.threads.lock().iter_mut().zip(steps) {
+            for _ in 0..count {
+                threads.push(store.start(name, run)?);
+            }
         }
         Ok(store)
     }
@@ -79,10 +86,10 @@ impl LogStore {
         self.log.stats()
     }
 
-    fn start(&self, name: &str, run: fn(&Log, &StopFlags)) -> Result<(), StoreError> {
+    fn start(&self, name: &str, run: StepLoop) -> Result<JoinHandle<()>, StoreError> {
         let log = Arc::clone(&self.log);
         let stopping = Arc::clone(&self.stopping);
-        let thread = thread::Builder::new()
+        thread::Builder::new()
             .name(name.to_owned())
             .spawn(move || {
                 let _ends = PoisonOnPanic(&log);
@@ -91,9 +98,7 @@ impl LogStore {
             .map_err(|source| StoreError::Io {
                 what: "cannot start a thread".to_owned(),
                 source,
-            })?;
-        self.threads.lock().push(thread);
-        Ok(())
+            })
     }
 }
 
@@ -201,11 +206,13 @@ impl Store for LogStore {
             (&self.stopping.journal, &self.log.wakes.journal),
         ];
         // Stop each thread before the threads that it may wait for.
-        for (thread, (stop, wake)) in self.threads.lock().drain(..).zip(ends) {
+        for (threads, (stop, wake)) in self.threads.lock().iter_mut().zip(ends) {
             stop.store(true, Ordering::Release);
-            wake.notify();
-            // The panic hook has already reported any panic.
-            let _ended = thread.join();
+            wake.notify_all();
+            for thread in threads.drain(..) {
+                // The panic hook has already reported any panic.
+                let _ended = thread.join();
+            }
         }
         self.log.close();
     }

@@ -21,9 +21,15 @@ pub(super) struct WakeSignal {
 }
 
 impl WakeSignal {
+    /// Wakes one of the step's threads.
     pub(super) fn notify(&self) {
         *self.reasons.lock() += 1;
         self.changed.notify_one();
+    }
+
+    pub(super) fn notify_all(&self) {
+        *self.reasons.lock() += 1;
+        self.changed.notify_all();
     }
 
     pub(super) fn seen(&self) -> u64 {

@@ -6,9 +6,6 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
 
-use model::PartitionId;
-use sorted::SortedMap;
-
 use crate::AppendDone;
 
 use super::super::partition::Partition;
@@ -20,7 +17,7 @@ use super::{Change, Item, Queue};
 #[derive(Default)]
 pub(in super::super) struct QueuedAppends {
     bytes: AtomicUsize,
-    /// True while earlier appends of the partition have been taken from the queue, but are not applied yet.
+    /// True while earlier appends of the partition are being written, in place or to the journal, and are not applied yet.
     is_committing: AtomicBool,
     /// True if the run could not be written in place. Cleared when the next journal group takes appends from the run.
     is_declined: AtomicBool,
@@ -30,6 +27,10 @@ pub(in super::super) struct QueuedAppends {
 pub(in super::super) struct LargeRun {
     pub(in super::super) partition: Arc<Partition>,
     pub(in super::super) batches: Vec<StoredBatch>,
+    /// True if the batches should stay in the page cache.
+    pub(in super::super) expects_reads: bool,
+    /// The value of [`Queue::stops`] when the run began. A later stop has rejected its appends.
+    stops: u64,
 }
 
 impl QueuedAppends {
@@ -37,6 +38,10 @@ impl QueuedAppends {
     /// step has not declined it.
     pub(in super::super) fn is_large(&self, bytes_min: usize) -> bool {
         self.bytes.load(SeqCst) >= bytes_min && !self.is_declined.load(SeqCst)
+    }
+
+    pub(super) fn is_committing(&self) -> bool {
+        self.is_committing.load(SeqCst)
     }
 
     pub(in super::super) fn end_commit(&self) {
@@ -61,29 +66,38 @@ impl QueuedAppends {
 }
 
 impl Queue {
-    /// Returns the oldest large runs, skipping partitions with a commit in progress. Stops after the batch that brings
-    /// their total size to `bytes_max`.
-    pub(in super::super) fn large_runs(&self, bytes_max: usize, runs_max: usize) -> Vec<LargeRun> {
-        // Check `is_committing` only once per partition, because its commit may end during the loop.
-        let mut runs: SortedMap<PartitionId, Option<LargeRun>> = SortedMap::new();
+    /// Returns the oldest large run of a partition without a commit in progress, and begins its commit. The run ends with
+    /// the batch that brings its size to `bytes_max`.
+    pub(in super::super) fn begin_run(&mut self, bytes_max: usize) -> Option<LargeRun> {
+        let is_ready =
+            |item: &&Item| self.is_in_run(item) && !item.partition.queued.is_committing();
+        let partition = Arc::clone(&self.items.iter().find(is_ready)?.partition);
+        partition.queued.is_committing.store(true, SeqCst);
+
+        // Search from the front again: the partition's previous commit may have ended after the search passed its first
+        // batch.
+        let mut batches = Vec::new();
         let mut bytes = 0;
-        for item in self.items.iter().filter(|item| self.is_in_run(item)) {
-            let run = runs.entry(item.partition.id).or_insert_with(|| {
-                let is_ready = !item.partition.queued.is_committing.load(SeqCst);
-                is_ready.then(|| LargeRun {
-                    partition: Arc::clone(&item.partition),
-                    batches: Vec::new(),
-                })
-            });
-            if let (Some(run), Change::Append(stored)) = (run, &item.change) {
-                run.batches.push(stored.clone());
+        for item in self
+            .items
+            .iter()
+            .filter(|it| it.partition.id == partition.id)
+        {
+            if let Change::Append(stored) = &item.change {
+                batches.push(stored.clone());
                 bytes += item.frame_bytes();
             }
             if bytes >= bytes_max {
                 break;
             }
         }
-        runs.into_values().flatten().take(runs_max).collect()
+
+        Some(LargeRun {
+            expects_reads: partition.take_expects_reads(),
+            partition,
+            batches,
+            stops: self.stops,
+        })
     }
 
     /// Replaces the queued appends of `run`, which are now durable in their segment, with one `Change::Extend` item
@@ -95,7 +109,12 @@ impl Queue {
         run: LargeRun,
         extension: Option<PendingExtension>,
     ) {
-        let LargeRun { partition, batches } = run;
+        if run.stops != self.stops {
+            return;
+        }
+        let LargeRun {
+            partition, batches, ..
+        } = run;
         let Some(extension) = extension else {
             return partition.queued.is_declined.store(true, SeqCst);
         };

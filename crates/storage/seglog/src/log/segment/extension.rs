@@ -73,6 +73,16 @@ impl PendingExtension {
         Ok(())
     }
 
+    /// Writes the batches without keeping them in the page cache. The kernel then reuses a few pages, which is cheaper than
+    /// allocating new ones.
+    pub(in super::super) fn write_uncached(&self, file: &dyn DiskFile) -> io::Result<()> {
+        let segment = &self.segment;
+        segment.reserve(file, self.extent.bytes, self.segment_bytes)?;
+        segment.with_parts(&self.batches, |parts| {
+            file.stream_at(parts, self.before.bytes)
+        })
+    }
+
     /// Makes the batches part of the segment.
     pub(in super::super) fn apply(self) {
         self.segment.extend(&self.batches);

@@ -54,6 +54,39 @@ fn a_large_append_is_written_once_and_survives_a_power_failure() {
 }
 
 #[test]
+fn a_followers_run_stays_in_the_page_cache_only_after_a_read() {
+    let rig = rig();
+    let is_cached = |base| {
+        let done = Box::new(|result: Result<(), AppendError>| result.unwrap());
+        let batch = batch(base, LARGE);
+        rig.log.append_uncached(partition(0), batch, done).unwrap();
+        let mut queue = rig.log.queue.lock();
+        let run = queue.begin_run(usize::MAX).unwrap();
+        let expects_reads = run.expects_reads;
+        queue.finish_run(run, None);
+        drop(queue);
+        assert_eq!(rig.commit(), StepOutcome::Worked);
+        expects_reads
+    };
+    assert!(!is_cached(1));
+    rig.check_records(0..2, LARGE);
+    assert_eq!([2, 3].map(is_cached), [true, false]);
+}
+
+#[test]
+fn a_followers_run_is_written_once_and_survives_a_power_failure() {
+    let rig = rig();
+    for base in 1..3 {
+        let done = Box::new(|result: Result<(), AppendError>| result.unwrap());
+        let batch = batch(base, LARGE);
+        rig.log.append_uncached(partition(0), batch, done).unwrap();
+    }
+    while rig.commit() == StepOutcome::Worked {}
+    assert!(!is_journaled(&rig, 1) && !is_journaled(&rig, 2));
+    rig.crash(CrashMode::LoseAll).check_records(0..3, LARGE);
+}
+
+#[test]
 fn small_and_large_appends_keep_their_order() {
     let rig = rig();
     let sizes = [(1, 10), (2, LARGE), (3, 10), (4, LARGE), (5, 10)];

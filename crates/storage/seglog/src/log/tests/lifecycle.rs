@@ -299,7 +299,7 @@ fn a_checkpoint_by_another_thread_is_not_taken_for_a_full_disk() {
         rig.log.drop_partitions(&[partition(5)]).unwrap();
         while rig.log.make_journal_step() == StepOutcome::Worked {}
         std::thread::scope(|scope| {
-            let mut last = rig.log.checkpointing.lock();
+            let mut last = rig.log.checkpointing.write();
             let changing = scope.spawn(|| change(&rig.log));
             let is_blocked = || rig.log.flushing.lock().interrupted.is_some();
             eventually("a flush at the open-file limit", TIMEOUT, is_blocked);

@@ -2,14 +2,14 @@
 
 use super::*;
 
-/// Runs the in-place step, and calls `meanwhile` after the step has chosen its runs and before it writes them.
+/// Runs the in-place step, and calls `meanwhile` after the step has chosen its run and before it writes it.
 fn during_the_step(rig: &Rig, meanwhile: impl FnOnce()) {
     std::thread::scope(|scope| {
         rig.log.wants_extents.store(false, Ordering::Relaxed);
         let flushing = rig.log.flushing.lock();
         let step = scope.spawn(|| rig.log.in_place_step());
         let has_chosen = || rig.log.wants_extents.load(Ordering::Relaxed);
-        eventually("the choice of runs", TIMEOUT, has_chosen);
+        eventually("the choice of a run", TIMEOUT, has_chosen);
         meanwhile();
         drop(flushing);
         assert_eq!(step.join().unwrap(), StepOutcome::Worked);
@@ -47,6 +47,37 @@ fn a_run_waits_until_the_one_before_it_is_committed() {
     assert_eq!(rig.log.append_step(), StepOutcome::Worked);
     assert!(!is_journaled(&rig, 1) && !is_journaled(&rig, 2));
     rig.crash(CrashMode::LoseAll).check_records(0..3, LARGE);
+}
+
+#[test]
+fn concurrent_steps_never_take_runs_of_the_same_partition() {
+    let rig = rig();
+    rig.queue(0, 1, LARGE).unwrap();
+    during_the_step(&rig, || {
+        rig.queue(0, 2, LARGE).unwrap();
+        assert!(rig.log.queue.lock().begin_run(usize::MAX).is_none());
+    });
+    rig.commit();
+    assert_eq!(rig.acked(), [Ok(()), Ok(())]);
+    assert!(!is_journaled(&rig, 1) && !is_journaled(&rig, 2));
+    rig.crash(CrashMode::LoseAll).check_records(0..3, LARGE);
+}
+
+#[test]
+fn a_run_passes_the_older_run_of_another_partition() {
+    let rig = rig();
+    rig.create(&[partition(1)], settings(64 * 1024));
+    rig.queue(1, 0, LARGE).unwrap();
+    let _unfinished = rig.log.queue.lock().begin_run(usize::MAX).unwrap();
+
+    rig.queue(0, 1, LARGE).unwrap();
+    assert_eq!(rig.log.append_step(), StepOutcome::Worked);
+    assert_eq!((rig.acked(), rig.end()), (vec![Ok(())], 2));
+    assert!(!is_journaled(&rig, 1));
+
+    let rig = rig.crash(CrashMode::KeepAll);
+    rig.check_records(0..2, LARGE);
+    assert_eq!(rig.log.bounds(partition(1)).unwrap().end, offset(0));
 }
 
 #[test]
