@@ -122,6 +122,7 @@ impl Control {
     }
 
     /// Returns the latest catalog that this node has applied. It may be stale; see [`Self::fresh`].
+    #[inline]
     pub fn view(&self) -> Arc<Catalog> {
         self.inner.views.catalog.borrow().clone()
     }

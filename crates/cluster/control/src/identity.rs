@@ -53,6 +53,7 @@ impl Identity {
     }
 
     /// Returns the identity that the process of `boot` presents in handshakes.
+    #[inline]
     pub(crate) fn claim(&self, boot: BootId) -> PeerIdentity {
         PeerIdentity {
             cluster: self.member.map(|member| member.cluster),
@@ -68,6 +69,7 @@ impl Identity {
 
     /// Returns the ids of this node's earlier boots that the catalog may have as its latest: the confirmed one, and
     /// those tried since.
+    #[inline]
     pub(crate) fn known_boots(&self, boot: BootId) -> Vec<BootId> {
         let tried = self.tried.iter().copied();
         let confirmed = self.confirmed.map(|confirmed| confirmed.boot);

@@ -48,8 +48,4 @@ pub trait Membership: Debug + Send + Sync + 'static {
 
     /// Sets the nodes of the cluster; this node may be omitted. Messages from unlisted nodes are ignored.
     fn set_member_list(&self, member_list: Vec<RegisteredMember>);
-
-    /// Reports that a connection to `node` failed or works again. The report only sets [`MemberRow::is_link_suspected`]
-    /// for a limited time, and is not gossiped.
-    fn report_link(&self, node: NodeId, works: bool);
 }

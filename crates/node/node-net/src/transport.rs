@@ -213,7 +213,6 @@ impl PeerLinks {
             }
         }
 
-        self.report(to, &response);
         self.0.outdated.note(to, response.as_ref().err());
         if let Err(error) = &response {
             self.note_rejection(to, error);
@@ -264,17 +263,6 @@ impl PeerLinks {
             let log = || tracing::error!(reason = %rejection.reason, "a node was recovered without this one");
             self.0.missed_recovery.call_once(log);
         }
-    }
-
-    /// Tells the failure detector whether the connection to `to` works. The report changes only the local member view.
-    fn report(&self, to: NodeId, response: &Result<Bytes, CallError>) {
-        let works = match response {
-            Ok(_) => true,
-            Err(CallError::Unreachable { .. } | CallError::Lost { .. }) => false,
-            // A timeout or a rejection does not show that the link is broken.
-            Err(_) => return,
-        };
-        self.0.gossip.report_link(to, works);
     }
 }
 

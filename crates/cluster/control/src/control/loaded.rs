@@ -127,11 +127,13 @@ impl fmt::Debug for LoadedControl {
     }
 }
 
+// Every call to another node uses the `#[inline]` methods, and this crate is not optimised.
 impl CatalogObserver {
     pub fn member(&self) -> Option<Member> {
         self.identity.lock().member
     }
 
+    #[inline]
     pub fn is_edge(&self) -> bool {
         catalog::is_edge_boot(self.boot)
     }
@@ -142,10 +144,12 @@ impl CatalogObserver {
         confirmed.is_some_and(|it| catalog::is_edge_boot(it.boot))
     }
 
+    #[inline]
     pub fn claim(&self) -> PeerIdentity {
         self.identity.lock().claim(self.boot)
     }
 
+    #[inline]
     pub fn view(&self) -> Arc<Catalog> {
         self.catalog.borrow().clone()
     }

@@ -59,7 +59,6 @@ pub struct GossipInbox {
 enum Request {
     MemberList(Vec<super::ResolvedMember>),
     Asked(Bytes, oneshot::Sender<Option<Bytes>>),
-    Link { node: NodeId, works: bool },
     Exited(NodeId),
     Keys(Option<ClusterKeys>),
     Leave,
@@ -179,14 +178,6 @@ impl Membership for Gossip {
             *known = member_list;
             is_new
         });
-    }
-
-    /// Drops the report if the task has not started or its queue is full. The next call to that node produces a new
-    /// report.
-    fn report_link(&self, node: NodeId, works: bool) {
-        if self.is_started() {
-            let _ = self.requests.try_send(Request::Link { node, works });
-        }
     }
 }
 

@@ -34,9 +34,6 @@ pub struct SwimTimings {
     pub exchange_period: (Duration, Duration),
     /// If a timer fires later than this after its deadline, this process assumes that it was stalled.
     pub lateness: Duration,
-    /// The time for which a node stays marked after a connection to it has failed. A message from the node clears the
-    /// mark earlier.
-    pub link_suspicion: Duration,
 }
 
 impl SwimTimings {
@@ -60,7 +57,6 @@ impl SwimTimings {
                 Duration::from_millis(3_000 * tenths),
             ),
             lateness: Duration::from_millis(25 * tenths),
-            link_suspicion: Duration::from_millis(500 * tenths),
         }
     }
 

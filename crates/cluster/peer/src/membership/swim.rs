@@ -62,18 +62,9 @@ pub enum Input {
     /// The nodes of the cluster; this node may be omitted. Messages from unlisted nodes are ignored.
     MemberList(Vec<ResolvedMember>),
     /// An incoming `MemberSync` call. The [`Output::Answer`] carries the same `ticket`.
-    Asked {
-        ticket: u64,
-        body: Bytes,
-    },
+    Asked { ticket: u64, body: Bytes },
     /// The response to an [`Output::Exchange`], or `None` if the call failed.
-    Exchanged {
-        with: NodeId,
-        answer: Option<Bytes>,
-    },
-    /// A connection to the node failed. This is not gossiped, and expires.
-    LinkFailed(NodeId),
-    LinkWorks(NodeId),
+    Exchanged { with: NodeId, answer: Option<Bytes> },
     /// The node's process has exited: nothing listens on its port. If the node is suspected, it can be declared down
     /// without waiting for a refutation.
     Exited(NodeId),
@@ -149,7 +140,6 @@ struct ListedNode {
     /// True if gossip has mentioned a newer process of the listed node, which the local catalog does not have yet.
     is_awaited: bool,
     listed_at: Instant,
-    link_suspected: bool,
     transport: TcpFallbackState,
     latency: Latency,
 }
@@ -205,8 +195,6 @@ impl Swim {
             Input::MemberList(member_list) => self.on_member_list(now, member_list),
             Input::Asked { ticket, body } => self.on_sync_request(now, ticket, &body),
             Input::Exchanged { with, answer } => self.on_exchanged(now, with, answer),
-            Input::LinkFailed(node) => self.on_link(now, node, true),
-            Input::LinkWorks(node) => self.on_link(now, node, false),
             Input::Exited(node) => self.on_exit(now, node),
             Input::Leave => self.on_leave(now),
         }
@@ -249,7 +237,6 @@ impl Swim {
                 TimerKind::SuspicionTimeout(suspicion) => self.on_suspicion_timeout(now, suspicion),
                 TimerKind::Seek => self.seek(now),
                 TimerKind::Exchange => self.begin_exchange(now),
-                TimerKind::LinkCleared(node) => self.on_link(now, node, false),
             }
         }
     }
@@ -257,22 +244,6 @@ impl Swim {
     fn on_leave(&mut self, now: Instant) {
         self.ended = true;
         self.drive(now, |engine, effects| engine.leave_cluster(effects));
-    }
-
-    fn on_link(&mut self, now: Instant, node: NodeId, is_suspected: bool) {
-        let Some(known) = self.member_list.get_mut(&node) else {
-            return;
-        };
-        if !known.link_suspected && !is_suspected {
-            return;
-        }
-        self.changed |= known.link_suspected != is_suspected;
-        known.link_suspected = is_suspected;
-        self.timers.remove(&TimerKind::LinkCleared(node));
-        if is_suspected {
-            let until = now.after(self.profile.link_suspicion);
-            self.timers.add(until, TimerKind::LinkCleared(node));
-        }
     }
 
     /// Announces this node to one random listed node that foca does not know yet. If no other member is alive,

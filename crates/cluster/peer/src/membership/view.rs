@@ -29,8 +29,6 @@ pub struct MemberRow {
     pub address: Option<SocketAddr>,
     /// The round-trip time of the last direct ping.
     pub round_trip: Option<Duration>,
-    /// True if a connection to the node failed recently.
-    pub is_link_suspected: bool,
     /// True if the node acks only over TCP, because UDP is blocked in at least one direction.
     pub are_datagrams_lost: bool,
 }
@@ -105,7 +103,6 @@ mod tests {
             incarnation: None,
             address: None,
             round_trip: None,
-            is_link_suspected: false,
             are_datagrams_lost: false,
         };
         let at = |seconds: u64| Instant::from_nanos(seconds * 1_000_000_000);

@@ -148,8 +148,6 @@ impl GossipTask {
                 let ticket = self.answers.expect(answer);
                 self.input(Input::Asked { ticket, body });
             }
-            Request::Link { node, works: true } => self.input(Input::LinkWorks(node)),
-            Request::Link { node, works: false } => self.input(Input::LinkFailed(node)),
             Request::Exited(node) => self.input(Input::Exited(node)),
             Request::Keys(keys) => {
                 self.is_keyless = keys.is_none();

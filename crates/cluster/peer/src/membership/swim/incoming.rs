@@ -106,7 +106,6 @@ impl Swim {
     /// Records that a message has arrived. If the message acks the pending probe, also records the round-trip time.
     fn hear(&mut self, now: Instant, header: &Header<MemberId>) {
         let from = header.src;
-        self.on_link(now, from.node, false);
         self.record_transport(header);
         let took = match &header.message {
             Message::Ack(number) => {
@@ -149,7 +148,6 @@ impl Swim {
                     process: listed.process,
                     is_awaited: is_awaited && !has_come,
                     listed_at: previous.map_or(now, |it| it.listed_at),
-                    link_suspected: previous.is_some_and(|it| it.link_suspected),
                     transport: previous.map(|it| it.transport).unwrap_or_default(),
                     latency: previous.map(|it| it.latency).unwrap_or_default(),
                 },

@@ -78,7 +78,6 @@ impl Swim {
             incarnation: Some(self.me.incarnation),
             address: Some(self.me.address),
             round_trip: None,
-            is_link_suspected: false,
             are_datagrams_lost: false,
         };
         let mut table: Vec<MemberRow> = self
@@ -110,7 +109,6 @@ impl Swim {
                 .map(|row| self.address_of(&row.id))
                 .or_else(|| known.and_then(|known| known.address)),
             round_trip: row.and_then(|row| row.round_trip),
-            is_link_suspected: known.is_some_and(|known| known.link_suspected),
             are_datagrams_lost: known.is_some_and(|known| known.transport.are_datagrams_lost()),
         }
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use foca::Timer;
-use model::{Instant, NodeId};
+use model::Instant;
 use sorted::SortedMap;
 
 use super::claims::Suspicion;
@@ -16,7 +16,6 @@ pub(super) enum TimerKind {
     /// Contact listed nodes that are not known to be alive.
     Seek,
     Exchange,
-    LinkCleared(NodeId),
 }
 
 /// Pending timers, ordered by deadline and then by insertion.

@@ -282,27 +282,6 @@ fn a_pause_does_not_delay_the_detection_of_a_crash() {
 }
 
 #[test]
-fn a_link_suspicion_is_local_and_expires() {
-    let mut net = formed(3, 1);
-    let suspected = |net: &Net, by| net.swim(by).rows()[1].is_link_suspected;
-    net.cut(1, 0);
-    net.input(0, Input::LinkFailed(NodeId(1)));
-    assert!(suspected(&net, 0));
-    net.run(secs(4));
-    assert!(suspected(&net, 0) && !suspected(&net, 2));
-    net.run(secs(2));
-    assert!(!suspected(&net, 0), "forgotten");
-    net.input(0, Input::LinkFailed(NodeId(1)));
-    net.input(0, Input::LinkWorks(NodeId(1)));
-    assert!(!suspected(&net, 0), "taken back");
-    net.input(0, Input::LinkFailed(NodeId(1)));
-    net.heal();
-    net.run_until("a message clears the suspicion", secs(3), |net| {
-        !suspected(net, 0)
-    });
-}
-
-#[test]
 fn the_failure_grace_covers_a_pause_but_not_an_exit() {
     for seed in SEEDS {
         let profile = SwimTimings {
