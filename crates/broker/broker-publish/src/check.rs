@@ -76,7 +76,13 @@ impl PublishService {
                 self.until_open(topic).await;
                 (of_log, PublishRoute::Leaders)
             }
-            Some(topic) => self.check_gossip(topic, acks).await?,
+            Some(gossiped) => match self.check_gossip(gossiped, acks).await {
+                // A provisional topic lost its name while this node was opening its log.
+                Err(_) if Box::pin(self.topics.is_merged(topic.id)).await => {
+                    return Err(PublishError::Superseded);
+                }
+                checked => checked?,
+            },
         };
         Ok(CheckedPublish {
             topic,

@@ -80,9 +80,8 @@ impl PublishService {
         permit: Permit<'_>,
     ) -> Result<PublishOutcome, PublishError> {
         let checked = match self.check(topic, acks).await {
-            // A provisional topic lost its name while this node was opening its log.
-            Err(_) if self.topics.is_merged(topic.id).await => {
-                self.topics.successor_of(topic).await?;
+            Err(PublishError::Superseded) => {
+                Box::pin(self.topics.successor_of(topic)).await?;
                 return self.publish_each(publish, acks, permit).await;
             }
             checked => checked?,
