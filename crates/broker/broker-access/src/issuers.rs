@@ -14,7 +14,6 @@ use catalog::{Command, Issuer, IssuerKey, IssuerSettings, KeySource, Refusal, VE
 use futures_util::future::BoxFuture;
 use login::ValidationError;
 use parking_lot::RwLock;
-use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::{AccessControl, Permit};
@@ -45,8 +44,6 @@ pub struct IssuerDescription {
 pub(super) struct KeyFetchTracker {
     fetcher: OnceLock<Box<dyn KeyFetcher>>,
     by_issuer: RwLock<HashMap<String, IssuerFetchState>>,
-    /// Notified when a fetch shows that a key is withdrawn.
-    withdrawals: Notify,
 }
 
 #[derive(Debug, Default)]
@@ -308,14 +305,7 @@ impl AccessControl {
         self.fetches.record(issuer, outcome);
         if has_withdrawal {
             self.changes.send_modify(|_| {});
-            self.fetches.withdrawals.notify_one();
         }
-    }
-
-    /// Waits until this node's own fetch shows that a key is withdrawn. It serves one task, which watches the catalog for
-    /// all other changes of access instead of calling [`until_denied`](Self::until_denied).
-    pub async fn key_withdrawn(&self) {
-        self.fetches.withdrawals.notified().await;
     }
 
     /// Proposes fetched keys to the catalog. After a failure, the next fetch tries again.

@@ -224,6 +224,11 @@ impl AccessControl {
         }
     }
 
+    /// Returns a receiver that is notified whenever users, rules or an issuer's keys change.
+    pub fn changes(&self) -> watch::Receiver<Arc<Catalog>> {
+        self.changes.subscribe()
+    }
+
     /// Wakes the callers of [`until_denied`](Self::until_denied) if users or rules have changed.
     pub fn on_catalog_change(&self, catalog: &Arc<Catalog>) {
         self.node.tenants.refresh();

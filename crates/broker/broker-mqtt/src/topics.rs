@@ -155,16 +155,15 @@ impl Mqtt {
     pub(crate) async fn follow_catalog(&self) {
         let mut seen = self.node.catalog();
         let mut applied = self.topics.applied.watcher();
+        let mut access = self.access.changes();
         loop {
-            let is_key_withdrawn = tokio::select! {
+            let has_access_changed = tokio::select! {
                 biased;
-                () = self.access.key_withdrawn() => true,
+                _ = access.changed() => true,
                 _ = applied.changed() => false,
             };
             let catalog = self.node.catalog();
-            let is_unchanged =
-                seen.shares_access_with(&catalog) && seen.shares_mqtt_claims_with(&catalog);
-            if is_key_withdrawn || !is_unchanged {
+            if has_access_changed || !seen.shares_mqtt_claims_with(&catalog) {
                 self.connections.mark_outdated();
                 // Pause between rechecks, so that a script that adds many users does not keep all connections busy.
                 sleep(RETRY_INTERVAL).await;
