@@ -8,6 +8,7 @@ use door_http::door::Door;
 use door_http::error::HttpError;
 use door_http::input::{Json, PathParam, Query, parse_from, topic_name};
 use door_http::reply::{self, Reply};
+use door_http::router::RequestContext;
 use http_api::{DeletedAnswer, ResetRequest};
 use serde::Deserialize;
 
@@ -27,12 +28,15 @@ pub(crate) struct GroupQuery {
     group: Option<String>,
 }
 
-impl FromRequestParts<()> for GroupParam {
+impl FromRequestParts<RequestContext> for GroupParam {
     type Rejection = HttpError;
 
-    async fn from_request_parts(parts: &mut Parts, (): &()) -> Result<Self, HttpError> {
-        let PathParam(in_path) = PathParam::from_request_parts(parts, &()).await?;
-        let Query(query) = Query::<GroupQuery>::from_request_parts(parts, &()).await?;
+    async fn from_request_parts(
+        parts: &mut Parts,
+        context: &RequestContext,
+    ) -> Result<Self, HttpError> {
+        let PathParam(in_path) = <PathParam>::from_request_parts(parts, context).await?;
+        let Query(query) = Query::<GroupQuery>::from_request_parts(parts, context).await?;
         group_named(in_path, query.group).map(Self)
     }
 }

@@ -23,8 +23,8 @@ pub mod testing;
 mod topics;
 mod transactions;
 
-use axum::routing::{delete, get, patch, post};
 use door_http::route::{Route, RouteTable, route};
+use door_http::router::endpoint;
 use door_http::{brokers, index, lists};
 
 /// All routes of a node: the routes of the data path, and those of this crate. Pass the table to
@@ -32,131 +32,147 @@ use door_http::{brokers, index, lists};
 pub static ROUTES: RouteTable = RouteTable::with_admin(ADMIN_ROUTES);
 
 static ADMIN_ROUTES: &[Route] = &[
-    route("GET", "/admin/topics", lists::topics_handler),
-    route("POST", "/admin/topics", || post(topics::create)),
-    route("GET", "/admin/topics/{topic}", || get(topics::describe)),
-    route("PATCH", "/admin/topics/{topic}", || {
-        patch(topics::configure)
+    route("GET", "/admin/topics", lists::topics_endpoint),
+    route("POST", "/admin/topics", || endpoint(topics::create)),
+    route("GET", "/admin/topics/{topic}", || {
+        endpoint(topics::describe)
     }),
-    route("DELETE", "/admin/topics/{topic}", || delete(topics::delete)),
+    route("PATCH", "/admin/topics/{topic}", || {
+        endpoint(topics::configure)
+    }),
+    route("DELETE", "/admin/topics/{topic}", || {
+        endpoint(topics::delete)
+    }),
     route("POST", "/admin/topics/{topic}/mode", || {
-        post(topics::switch_mode)
+        endpoint(topics::switch_mode)
     }),
     route("GET", "/admin/topics/{topic}/progress", || {
-        get(progress::progress)
+        endpoint(progress::progress)
     }),
     route("POST", "/admin/topics/{topic}/delete-records", || {
-        post(topics::delete_records)
+        endpoint(topics::delete_records)
     }),
     route("POST", "/admin/topics/{topic}/empty", || {
-        post(topics::empty)
+        endpoint(topics::empty)
     }),
     route("POST", "/admin/topics/{topic}/preview", || {
-        post(topics::preview)
+        endpoint(topics::preview)
     }),
-    route("GET", "/admin/transactions", || get(transactions::list)),
+    route("GET", "/admin/transactions", || {
+        endpoint(transactions::list)
+    }),
     route("POST", "/admin/transactions/abort", || {
-        post(transactions::abort)
+        endpoint(transactions::abort)
     }),
-    route("GET", "/admin/groups", lists::groups_handler),
-    route("GET", "/admin/groups/{group}", || get(groups::describe)),
-    route("DELETE", "/admin/groups/{group}", || delete(groups::delete)),
+    route("GET", "/admin/groups", lists::groups_endpoint),
+    route("GET", "/admin/groups/{group}", || {
+        endpoint(groups::describe)
+    }),
+    route("DELETE", "/admin/groups/{group}", || {
+        endpoint(groups::delete)
+    }),
     route("POST", "/admin/groups/{group}/reset", || {
-        post(groups::reset)
+        endpoint(groups::reset)
     }),
-    route("POST", "/admin/groups", || post(queues::create)),
+    route("POST", "/admin/groups", || endpoint(queues::create)),
     route("PATCH", "/admin/groups/{group}", || {
-        patch(queues::configure)
+        endpoint(queues::configure)
     }),
     route("GET", "/admin/groups/{group}/messages", || {
-        get(queues::messages)
+        endpoint(queues::messages)
     }),
     route("POST", "/admin/groups/{group}/purge", || {
-        post(queues::purge)
+        endpoint(queues::purge)
     }),
     route("POST", "/admin/groups/{group}/redrive", || {
-        post(queues::redrive)
+        endpoint(queues::redrive)
     }),
     route("POST", "/admin/groups/{group}/discard", || {
-        post(queues::discard_chosen)
+        endpoint(queues::discard_chosen)
     }),
     route("DELETE", "/admin/groups/{group}/failed", || {
-        delete(queues::discard)
+        endpoint(queues::discard)
     }),
-    route("GET", "/admin/mqtt/sessions", || get(mqtt::sessions)),
+    route("GET", "/admin/mqtt/sessions", || endpoint(mqtt::sessions)),
     route("POST", "/admin/mqtt/sessions", || {
-        post(mqtt::sessions_by_body)
+        endpoint(mqtt::sessions_by_body)
     }),
     route("POST", "/admin/mqtt/sessions/describe", || {
-        post(mqtt::describe)
+        endpoint(mqtt::describe)
     }),
-    route("POST", "/admin/mqtt/sessions/delete", || post(mqtt::delete)),
+    route("POST", "/admin/mqtt/sessions/delete", || {
+        endpoint(mqtt::delete)
+    }),
     route("POST", "/admin/mqtt/sessions/delete-matching", || {
-        post(mqtt::delete_matching)
+        endpoint(mqtt::delete_matching)
     }),
-    route("GET", "/admin/mqtt/retained", || get(mqtt::retained)),
+    route("GET", "/admin/mqtt/retained", || endpoint(mqtt::retained)),
     route("POST", "/admin/mqtt/retained", || {
-        post(mqtt::retained_by_body)
+        endpoint(mqtt::retained_by_body)
     }),
-    route("POST", "/admin/mqtt/retained/tree", || post(mqtt::tree)),
+    route("POST", "/admin/mqtt/retained/tree", || endpoint(mqtt::tree)),
     route("POST", "/admin/mqtt/retained/read", || {
-        post(mqtt::read_retained)
+        endpoint(mqtt::read_retained)
     }),
     route("POST", "/admin/mqtt/retained/delete", || {
-        post(mqtt::delete_retained)
+        endpoint(mqtt::delete_retained)
     }),
-    route("GET", "/admin/nodes", || get(nodes::list)),
-    route("DELETE", "/admin/nodes/{node}", || delete(nodes::remove)),
-    route("POST", "/admin/nodes/{node}/drain", || post(nodes::drain)),
+    route("GET", "/admin/nodes", || endpoint(nodes::list)),
+    route("DELETE", "/admin/nodes/{node}", || endpoint(nodes::remove)),
+    route("POST", "/admin/nodes/{node}/drain", || {
+        endpoint(nodes::drain)
+    }),
     route("POST", "/admin/nodes/{node}/activate", || {
-        post(nodes::activate)
+        endpoint(nodes::activate)
     }),
     route("POST", "/admin/nodes/{node}/confine", || {
-        post(nodes::confine)
+        endpoint(nodes::confine)
     }),
     route("POST", "/admin/nodes/{node}/unconfine", || {
-        post(nodes::unconfine)
+        endpoint(nodes::unconfine)
     }),
     route("POST", "/admin/nodes/{node}/replace", || {
-        post(nodes::replace)
+        endpoint(nodes::replace)
     }),
-    route("GET", "/admin/stats", || get(stats::stats)),
-    route("GET", "/admin/history", || get(history::history)),
-    route("GET", "/admin/rates", || get(history::rates)),
-    route("GET", "/admin/connections", || get(history::connections)),
-    route("POST", "/admin/backup", || post(backup::call)),
-    route("GET", "/admin/quotas", || get(quotas::list)),
-    route("POST", "/admin/quotas", || post(quotas::change)),
-    route("GET", "/admin/quotas/usage", || get(quotas::usage)),
-    route("GET", "/admin/users", || get(access::users)),
-    route("POST", "/admin/users", || post(access::add_user)),
+    route("GET", "/admin/stats", || endpoint(stats::stats)),
+    route("GET", "/admin/history", || endpoint(history::history)),
+    route("GET", "/admin/rates", || endpoint(history::rates)),
+    route("GET", "/admin/connections", || {
+        endpoint(history::connections)
+    }),
+    route("POST", "/admin/backup", || endpoint(backup::call)),
+    route("GET", "/admin/quotas", || endpoint(quotas::list)),
+    route("POST", "/admin/quotas", || endpoint(quotas::change)),
+    route("GET", "/admin/quotas/usage", || endpoint(quotas::usage)),
+    route("GET", "/admin/users", || endpoint(access::users)),
+    route("POST", "/admin/users", || endpoint(access::add_user)),
     route("PATCH", "/admin/users/{user}", || {
-        patch(access::change_user)
+        endpoint(access::change_user)
     }),
     route("DELETE", "/admin/users/{user}", || {
-        delete(access::delete_user)
+        endpoint(access::delete_user)
     }),
     route("POST", "/admin/users/{user}/tokens", || {
-        post(access::add_token)
+        endpoint(access::add_token)
     }),
     route("DELETE", "/admin/users/{user}/tokens", || {
-        delete(access::revoke_token)
+        endpoint(access::revoke_token)
     }),
-    route("GET", "/admin/issuers", || get(issuers::list)),
-    route("POST", "/admin/issuers", || post(issuers::set)),
+    route("GET", "/admin/issuers", || endpoint(issuers::list)),
+    route("POST", "/admin/issuers", || endpoint(issuers::set)),
     route("DELETE", "/admin/issuers/{issuer}", || {
-        delete(issuers::delete)
+        endpoint(issuers::delete)
     }),
-    route("GET", "/admin/acls", || get(access::rules)),
-    route("POST", "/admin/acls", || post(access::add_rule)),
-    route("DELETE", "/admin/acls", || delete(access::remove_rule)),
-    route("POST", "/admin/import", || post(access::import)),
-    route("GET", "/whoami", || get(access::whoami)),
-    route("GET", "/replicas/{topic}", || get(topics::replicas)),
-    route("POST", "/internal/brokers", || post(brokers::receive)),
-    route("GET", "/status", || get(status::status)),
-    route("GET", "/metrics", metrics::handler),
-    route("GET", "/healthz", || get(status::healthz)),
-    route("GET", "/readyz", || get(status::readyz)),
-    route("GET", "/openapi.json", || get(index::openapi)),
+    route("GET", "/admin/acls", || endpoint(access::rules)),
+    route("POST", "/admin/acls", || endpoint(access::add_rule)),
+    route("DELETE", "/admin/acls", || endpoint(access::remove_rule)),
+    route("POST", "/admin/import", || endpoint(access::import)),
+    route("GET", "/whoami", || endpoint(access::whoami)),
+    route("GET", "/replicas/{topic}", || endpoint(topics::replicas)),
+    route("POST", "/internal/brokers", || endpoint(brokers::receive)),
+    route("GET", "/status", || endpoint(status::status)),
+    route("GET", "/metrics", metrics::cached_endpoint),
+    route("GET", "/healthz", || endpoint(status::healthz)),
+    route("GET", "/readyz", || endpoint(status::readyz)),
+    route("GET", "/openapi.json", || endpoint(index::openapi)),
 ];

@@ -15,11 +15,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::{HeaderMap, StatusCode};
-use axum::routing::{MethodRouter, get};
 use broker::{AppendWaits, ClusterMonitor, Counters, Health, LoginMode, NodeStatus};
 use door_http::door::Door;
 use door_http::input::NoQuery;
 use door_http::reply::{self, Reply};
+use door_http::router::{Endpoint, endpoint};
 use memory::{MemoryPools, Pool, expanded};
 
 use self::groups::GroupMetricsCache;
@@ -29,10 +29,10 @@ use self::page::MetricsPage;
 const SERIES_MAX: usize = 2_000;
 const PUBLISHER_PERIOD: Duration = Duration::from_secs(300);
 
-/// Returns the handler of `GET /metrics`, whose requests share one cache.
-pub(crate) fn handler() -> MethodRouter {
+/// Returns the endpoint of `GET /metrics`, whose requests share one cache.
+pub(crate) fn cached_endpoint() -> Endpoint {
     let cache = Arc::<GroupMetricsCache>::default();
-    get(move |door: Door, headers: HeaderMap, _: NoQuery| metrics(door, headers, cache))
+    endpoint(move |door: Door, headers: HeaderMap, _: NoQuery| metrics(door, headers, cache))
 }
 
 async fn metrics(door: Door, headers: HeaderMap, groups: Arc<GroupMetricsCache>) -> Reply {

@@ -1,6 +1,6 @@
 //! The routes that create and configure queues, and list, redrive and discard their messages.
 
-use axum::extract::{FromRequest as _, Request};
+use axum::extract::Request;
 use broker::{Disposal, MessageQuery, MessageState, NewQueue, ReadStart, RedriveOutcome};
 use door_http::convert::group_answer;
 use door_http::door::Door;
@@ -105,7 +105,7 @@ pub(crate) async fn redrive(door: Door, GroupParam(group): GroupParam, request: 
     let RedriveRequest { max, messages } = if axum::body::HttpBody::is_end_stream(request.body()) {
         RedriveRequest::default()
     } else {
-        Json::from_request(request, &()).await?.0
+        Json::read(&door, request).await?.0
     };
     match (max, messages) {
         (Some(_), Some(_)) => Err(HttpError::invalid_request(

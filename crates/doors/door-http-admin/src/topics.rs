@@ -1,6 +1,6 @@
 //! The routes that create, describe, change and delete topics, and that show their replicas.
 
-use axum::extract::{FromRequest, Request};
+use axum::extract::Request;
 use broker::DeletionReason;
 use door_http::convert::{mode_name, mode_of, node_names, numbers, unavailable};
 use door_http::door::Door;
@@ -55,7 +55,7 @@ pub(crate) async fn create(
             }
         }
         None if query.partitions.is_none() && query.rf.is_none() && query.mode.is_none() => {
-            let Json(request, _) = Json::from_request(request, &()).await?;
+            let Json(request, _) = Json::read(&door, request).await?;
             request
         }
         None => {

@@ -4,44 +4,86 @@
 //! Any web page can make a browser send requests to a node that the browser can reach. The `Origin` and Fetch Metadata
 //! headers identify such requests.
 
-use std::time::Duration;
-
-use axum::http::{HeaderMap, HeaderValue, Method, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 use axum::response::Response;
 use model::ErrorCode;
-use tower_http::cors::{AllowHeaders, AllowMethods, AllowOrigin, Any, CorsLayer};
 
 use crate::Origin;
 use crate::error::HttpError;
 
 /// The longest time for which Chromium caches a preflight response. Caching grants no access, because every request is
 /// checked again.
-const PREFLIGHT_MAX_AGE: Duration = Duration::from_secs(7200);
+const PREFLIGHT_MAX_AGE_SECONDS: u32 = 7200;
+const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
+const FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");
+const FETCH_DESTINATION: HeaderName = HeaderName::from_static("sec-fetch-dest");
+/// The headers of a preflight request, each with the response header that grants it.
+const PREFLIGHT_GRANTS: [(&str, &str); 3] = [
+    (
+        "access-control-request-method",
+        "access-control-allow-methods",
+    ),
+    (
+        "access-control-request-headers",
+        "access-control-allow-headers",
+    ),
+    (
+        "access-control-request-private-network",
+        "access-control-allow-private-network",
+    ),
+];
 
-pub(crate) fn layer(allowed: &[Origin]) -> CorsLayer {
-    let allowed = allowed.to_vec();
-    let origins = AllowOrigin::predicate(move |origin, _| is_allowed(origin, &allowed));
-    CorsLayer::new()
-        .allow_origin(origins)
-        .allow_methods(AllowMethods::mirror_request())
-        .allow_headers(AllowHeaders::mirror_request())
-        .allow_private_network(true)
-        .max_age(PREFLIGHT_MAX_AGE)
-        .expose_headers(Any)
+/// The CORS headers that the response to a request needs.
+#[derive(Debug)]
+pub(crate) enum CorsHeaders {
+    /// No other origin is allowed at all, so no response depends on the origin.
+    None,
+    /// The request has no allowed origin, but caches must know that others get another response.
+    Vary,
+    Allow(HeaderValue),
 }
 
-/// Adds CORS headers to a response that bypassed the router and its CORS layer.
-pub(crate) fn allow(response: &mut Response, request_headers: &HeaderMap, allowed: &[Origin]) {
+impl CorsHeaders {
+    pub(crate) fn new(request: &HeaderMap, allowed: &[Origin]) -> Self {
+        if allowed.is_empty() {
+            return Self::None;
+        }
+        let origin = request
+            .get(header::ORIGIN)
+            .filter(|it| is_allowed(it, allowed));
+        // Copy the value, because a clone would pin hyper's read buffer while the request waits.
+        let origin = origin.and_then(|it| HeaderValue::from_bytes(it.as_bytes()).ok());
+        origin.map_or(Self::Vary, Self::Allow)
+    }
+
+    pub(crate) fn add_to(self, response: &mut HeaderMap) {
+        if !matches!(self, Self::None) {
+            response.append(header::VARY, HeaderValue::from_static("origin"));
+        }
+        if let Self::Allow(origin) = self {
+            response.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin);
+            let all = HeaderValue::from_static("*");
+            response.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, all);
+        }
+    }
+}
+
+/// Responds to a preflight request by granting all that it asks for. Browsers accept that only together with
+/// [`CorsHeaders::Allow`].
+pub(crate) fn preflight(request: &HeaderMap) -> Response {
+    let mut response = Response::default();
     let headers = response.headers_mut();
-    if !allowed.is_empty() {
-        headers.insert(header::VARY, HeaderValue::from_static("origin"));
+    headers.insert(
+        header::ACCESS_CONTROL_MAX_AGE,
+        PREFLIGHT_MAX_AGE_SECONDS.into(),
+    );
+    for (requested, granted) in PREFLIGHT_GRANTS {
+        if let Some(value) = request.get(requested) {
+            headers.insert(granted, value.clone());
+        }
+        headers.append(header::VARY, HeaderValue::from_static(requested));
     }
-    let origin = request_headers.get(header::ORIGIN);
-    if let Some(origin) = origin.filter(|it| is_allowed(it, allowed)) {
-        headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
-        let all = HeaderValue::from_static("*");
-        headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, all);
-    }
+    response
 }
 
 pub(crate) fn check(headers: &HeaderMap, allowed: &[Origin]) -> Result<(), HttpError> {
@@ -66,8 +108,7 @@ pub(crate) fn is_allowed(origin: &HeaderValue, allowed: &[Origin]) -> bool {
 /// browser's `Sec-Fetch-Site: same-origin` is accepted as proof too. That is safe: pages cannot set that header, and
 /// after DNS rebinding a browser does not send it without TLS.
 fn is_own_origin(origin: &HeaderValue, headers: &HeaderMap) -> bool {
-    let site = headers.get("sec-fetch-site");
-    site.is_some_and(|it| it == "same-origin") || is_origin_of(origin, headers.get(header::HOST))
+    has_value(headers, FETCH_SITE, "same-origin") || is_origin_of(origin, headers.get(header::HOST))
 }
 
 fn is_origin_of(origin: &HeaderValue, host: Option<&HeaderValue>) -> bool {
@@ -79,21 +120,30 @@ fn is_origin_of(origin: &HeaderValue, host: Option<&HeaderValue>) -> bool {
 /// Returns whether another site embeds this URL, for example as an image. Such requests have no `Origin`, but have
 /// Fetch Metadata headers (W3C), which browsers send only to localhost or over TLS. Following a link is not embedding.
 fn is_embedded_elsewhere(headers: &HeaderMap) -> bool {
-    let says = |name: &str, value: &str| headers.get(name).is_some_and(|it| it == value);
-    let is_elsewhere = says("sec-fetch-site", "cross-site") || says("sec-fetch-site", "same-site");
-    let is_link = says("sec-fetch-mode", "navigate") && says("sec-fetch-dest", "document");
-    is_elsewhere && !is_link
+    let site = headers.get(FETCH_SITE);
+    let is_elsewhere = site.is_some_and(|it| it == "cross-site" || it == "same-site");
+    let is_link = || is_navigation(headers) && has_value(headers, FETCH_DESTINATION, "document");
+    is_elsewhere && !is_link()
 }
 
 /// Returns whether a GET or HEAD request may come from a link, an image or a similar element. Any page can make a
 /// browser load those without a preflight, so such a request must have no side effects.
 pub(crate) fn is_by_link(method: &Method, headers: &HeaderMap) -> bool {
-    let says = |name: &str, value: &str| headers.get(name).is_some_and(|it| it == value);
+    if method != Method::GET && method != Method::HEAD {
+        return false;
+    }
     // `check` has already rejected foreign origins, so any script here belongs to an allowed page.
     let is_script = headers.contains_key(header::ORIGIN)
-        || says("sec-fetch-site", "same-origin") && !says("sec-fetch-mode", "navigate");
-    let reads = method == Method::GET || method == Method::HEAD;
-    reads && is_browser(headers) && !is_script
+        || has_value(headers, FETCH_SITE, "same-origin") && !is_navigation(headers);
+    is_browser(headers) && !is_script
+}
+
+fn is_navigation(headers: &HeaderMap) -> bool {
+    has_value(headers, FETCH_MODE, "navigate")
+}
+
+fn has_value(headers: &HeaderMap, name: HeaderName, value: &str) -> bool {
+    headers.get(name).is_some_and(|it| it == value)
 }
 
 /// User agent prefixes of browsers, and of system components that load resources for them. A page cannot change the
@@ -113,7 +163,7 @@ pub(crate) fn is_browser(headers: &HeaderMap) -> bool {
     let agent = headers.get(header::USER_AGENT).map(HeaderValue::as_bytes);
     let agent = String::from_utf8_lossy(agent.unwrap_or_default());
     let is_named_so = BROWSERS.iter().any(|name| agent.starts_with(name));
-    is_named_so && !agent.contains("PowerShell/") || headers.contains_key("sec-fetch-site")
+    is_named_so && !agent.contains("PowerShell/") || headers.contains_key(FETCH_SITE)
 }
 
 #[cfg(test)]

@@ -5,13 +5,10 @@
 
 use std::sync::Arc;
 
-use axum::Router;
-use axum::extract::{DefaultBodyLimit, FromRequest, Json, Request, State};
-use axum::http::StatusCode;
-use axum::middleware::{Next, from_fn_with_state};
-use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
-use bytes::Bytes;
+use axum::body::{Body, to_bytes};
+use axum::extract::Request;
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse as _, Response};
 use files::text::decoded;
 use futures_util::future::BoxFuture;
 use http_api::{BrokerEntry, BrokerMap, read_json};
@@ -20,10 +17,10 @@ use model::limits::BROKER_MAP_BYTES_MAX;
 use serde::de::DeserializeOwned;
 use tokio::net::TcpListener;
 
-use crate::cors;
 use crate::hosts::{AllowedHosts, HostName};
 use crate::input::media_type;
 use crate::short_requests::{handler_of, serve_short_requests};
+use crate::{cors, reply};
 
 pub trait Registry: Send + Sync + 'static {
     /// Adds or updates a broker. Returns the whole map once it is on disk.
@@ -48,6 +45,14 @@ struct UnregisterRequest {
     peer: String,
 }
 
+struct DiscoveryService {
+    registry: Arc<dyn Registry>,
+    hosts: AllowedHosts,
+}
+
+/// An error response in plain text.
+type Refusal = (StatusCode, String);
+
 /// Serves the broker map until `shutdown` completes: `GET /brokers`, `POST /register` with a [`BrokerEntry`], and `POST
 /// /unregister` with `{"peer"}`. Each responds with the whole map. `names` are the allowed host names.
 pub async fn serve_discovery(
@@ -56,7 +61,14 @@ pub async fn serve_discovery(
     names: &[HostName],
     shutdown: impl Future<Output = ()>,
 ) {
-    let handler = handler_of(router(registry, names));
+    let service = Arc::new(DiscoveryService {
+        registry,
+        hosts: AllowedHosts::new(names),
+    });
+    let handler = handler_of(move |request| {
+        let service = Arc::clone(&service);
+        Box::pin(async move { service.respond(request).await.into_response() })
+    });
     let closing = Arc::new(ClosingService);
     tokio::select! {
         () = serve_short_requests(&listener, TransportOptions::default(), handler, Arc::clone(&closing), closing) => {}
@@ -64,74 +76,55 @@ pub async fn serve_discovery(
     }
 }
 
-fn router(registry: Arc<dyn Registry>, names: &[HostName]) -> Router {
-    Router::new()
-        .route("/brokers", get(brokers))
-        .route("/register", post(register))
-        .route("/unregister", post(unregister))
-        .layer(DefaultBodyLimit::max(BROKER_MAP_BYTES_MAX))
-        .layer(from_fn_with_state(
-            Arc::new(AllowedHosts::new(names)),
-            guard,
-        ))
-        .with_state(registry)
-}
+impl DiscoveryService {
+    async fn respond(&self, request: Request) -> Result<Response, Refusal> {
+        // Reject unknown host names and cross-origin requests, as a node does.
+        let (head, body) = request.into_parts();
+        let checked = self
+            .hosts
+            .check(&head)
+            .and_then(|()| cors::check(&head.headers, &[]));
+        checked.map_err(|refusal| (refusal.status(), refusal.into_body().message))?;
 
-/// Rejects unknown host names and cross-origin requests, as a node does.
-async fn guard(State(hosts): State<Arc<AllowedHosts>>, request: Request, next: Next) -> Response {
-    let (parts, body) = request.into_parts();
-    let checked = hosts
-        .check(&parts)
-        .and_then(|()| cors::check(&parts.headers, &[]));
-    match checked {
-        Ok(()) => next.run(Request::from_parts(parts, body)).await,
-        Err(refusal) => (refusal.status(), refusal.into_body().message).into_response(),
-    }
-}
+        let map = match (head.uri.path(), head.method.as_str()) {
+            ("/brokers", "GET" | "HEAD") => Ok(self.registry.map()),
+            ("/register", "POST") => {
+                let broker = lenient_json(&head.headers, body).await?;
+                self.registry.register(broker).await
+            }
+            ("/unregister", "POST") => {
+                let UnregisterRequest { peer } = lenient_json(&head.headers, body).await?;
+                self.registry.forget(peer).await
+            }
+            ("/brokers", _) => return Ok(method_not_allowed("GET,HEAD")),
+            ("/register" | "/unregister", _) => return Ok(method_not_allowed("POST")),
+            _ => return Ok(StatusCode::NOT_FOUND.into_response()),
+        };
 
-async fn brokers(State(registry): State<Arc<dyn Registry>>) -> Json<BrokerMap> {
-    Json(registry.map())
-}
-
-async fn register(
-    State(registry): State<Arc<dyn Registry>>,
-    LenientJson(broker): LenientJson<BrokerEntry>,
-) -> Response {
-    respond(registry.register(broker).await)
-}
-
-async fn unregister(
-    State(registry): State<Arc<dyn Registry>>,
-    LenientJson(UnregisterRequest { peer }): LenientJson<UnregisterRequest>,
-) -> Response {
-    respond(registry.forget(peer).await)
-}
-
-/// A JSON body that is parsed leniently, because it may be written by hand. It requires the JSON content type, which a
-/// cross-site HTML form cannot send.
-struct LenientJson<T>(T);
-
-impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for LenientJson<T> {
-    type Rejection = Response;
-
-    async fn from_request(request: Request, state: &S) -> Result<Self, Response> {
-        if media_type(request.headers()).as_deref() != Some("application/json") {
-            let why = "send 'content-type: application/json'";
-            return Err((StatusCode::UNSUPPORTED_MEDIA_TYPE, why).into_response());
+        match map {
+            Ok(map) => Ok(reply::json(StatusCode::OK, &map)),
+            Err(RegistryError::Invalid(why)) => Err((StatusCode::BAD_REQUEST, why)),
+            Err(RegistryError::Failed(why)) => Err((StatusCode::INTERNAL_SERVER_ERROR, why)),
         }
-        let bytes = Bytes::from_request(request, state).await;
-        let bytes = bytes.map_err(IntoResponse::into_response)?;
-        let text = decoded(&bytes).map_err(|error| error.to_string());
-        text.and_then(|text| read_json(text.as_bytes()))
-            .map(Self)
-            .map_err(|why| (StatusCode::BAD_REQUEST, why).into_response())
     }
 }
 
-fn respond(map: Result<BrokerMap, RegistryError>) -> Response {
-    match map {
-        Ok(map) => Json(map).into_response(),
-        Err(RegistryError::Invalid(why)) => (StatusCode::BAD_REQUEST, why).into_response(),
-        Err(RegistryError::Failed(why)) => (StatusCode::INTERNAL_SERVER_ERROR, why).into_response(),
+/// Reads a JSON body leniently, because it may be written by hand. Requires the JSON content type, which a cross-site HTML
+/// form cannot send.
+async fn lenient_json<T: DeserializeOwned>(headers: &HeaderMap, body: Body) -> Result<T, Refusal> {
+    if media_type(headers).as_deref() != Some("application/json") {
+        let why = "send 'content-type: application/json'".to_owned();
+        return Err((StatusCode::UNSUPPORTED_MEDIA_TYPE, why));
     }
+    let bytes = to_bytes(body, BROKER_MAP_BYTES_MAX).await.map_err(|_| {
+        let why = format!("send a complete body of at most {BROKER_MAP_BYTES_MAX} bytes");
+        (StatusCode::PAYLOAD_TOO_LARGE, why)
+    })?;
+    let text = decoded(&bytes).map_err(|error| error.to_string());
+    text.and_then(|text| read_json(text.as_bytes()))
+        .map_err(|why| (StatusCode::BAD_REQUEST, why))
+}
+
+fn method_not_allowed(allowed: &'static str) -> Response {
+    (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, allowed)]).into_response()
 }

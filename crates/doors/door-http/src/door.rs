@@ -1,15 +1,16 @@
 //! The state that every route handler receives.
 
+use std::convert::Infallible;
 use std::ops::Deref;
 use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
+use axum::http::StatusCode;
 use axum::http::request::Parts;
-use axum::http::{Extensions, StatusCode};
 
 use crate::ServerOptions;
-use crate::error::HttpError;
 use crate::route::RouteTable;
+use crate::router::RequestContext;
 
 /// The protocol-neutral door of one client, plus the HTTP-specific state. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -42,11 +43,6 @@ impl Door {
         Self { common, http }
     }
 
-    pub(crate) fn of(request: &Extensions) -> Result<Self, HttpError> {
-        let door = request.get().cloned();
-        door.ok_or_else(|| HttpError::internal("the request has no caller"))
-    }
-
     pub fn options(&self) -> &ServerOptions {
         &self.http.options
     }
@@ -68,10 +64,13 @@ impl Deref for Door {
     }
 }
 
-impl FromRequestParts<()> for Door {
-    type Rejection = HttpError;
+impl FromRequestParts<RequestContext> for Door {
+    type Rejection = Infallible;
 
-    async fn from_request_parts(parts: &mut Parts, (): &()) -> Result<Self, HttpError> {
-        Self::of(&parts.extensions)
+    async fn from_request_parts(
+        _: &mut Parts,
+        context: &RequestContext,
+    ) -> Result<Self, Infallible> {
+        Ok(context.door.clone())
     }
 }

@@ -79,12 +79,13 @@ impl AllowedHosts {
     /// Rejects a request whose host is not allowed, missing or repeated. An HTTP/1.0 request may omit the host, because
     /// no browser uses HTTP/1.0.
     pub(crate) fn check(&self, request: &Parts) -> Result<(), HttpError> {
-        let count = request.headers.get_all(header::HOST).iter().count();
+        let values = request.headers.get_all(header::HOST);
+        let count = values.iter().count();
         if count > 1 || count == 0 && request.version > Version::HTTP_10 {
             let message = format!("a request has one 'host' header, and this one has {count}");
             return Err(HttpError::new(ErrorCode::InvalidHost, message));
         }
-        let in_headers = request.headers.get_all(header::HOST).iter().map(host_of);
+        let in_headers = values.iter().map(host_of);
         let in_uri = request.uri.host().map(|host| Some(normalized(host)));
         let mut hosts = in_headers.chain(in_uri);
         match hosts.find(|host| !host.as_ref().is_some_and(|host| self.is_known(host))) {

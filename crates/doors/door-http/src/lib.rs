@@ -40,6 +40,7 @@ pub mod queue_messages;
 mod record_text;
 pub mod reply;
 pub mod route;
+pub mod router;
 pub mod scheduled;
 mod serve;
 mod short_requests;

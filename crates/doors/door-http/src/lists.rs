@@ -1,9 +1,8 @@
 //! The routes that list topics and groups, with filters and pages.
 //!
-//! The handlers for the list routes under `/admin` are built here too, because lists can be long and this crate is
+//! The endpoints of the list routes under `/admin` are built here too, because lists can be long and this crate is
 //! compiled with optimizations.
 
-use axum::routing::{MethodRouter, get};
 use broker::{GroupFilter, ListKind, NameFilter, TopicFilter};
 use http_api::{ModeName, TopicNamesAnswer, TopicsAnswer};
 use model::limits::LIST_ENTRIES_MAX;
@@ -14,6 +13,7 @@ use crate::door::Door;
 use crate::error::HttpError;
 use crate::input::{Query, topic_name};
 use crate::reply::{self, Reply};
+use crate::router::{Endpoint, endpoint};
 
 #[derive(Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -78,12 +78,12 @@ enum GroupOrder {
     Lag,
 }
 
-pub fn topics_handler() -> MethodRouter {
-    get(topics)
+pub fn topics_endpoint() -> Endpoint {
+    endpoint(topics)
 }
 
-pub fn groups_handler() -> MethodRouter {
-    get(groups)
+pub fn groups_endpoint() -> Endpoint {
+    endpoint(groups)
 }
 
 async fn topics(door: Door, Query(query): Query<TopicsQuery>) -> Reply {

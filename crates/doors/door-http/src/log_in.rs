@@ -1,7 +1,7 @@
 //! Extracts the credentials of an HTTP request.
 
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header};
 use axum::response::Response;
 use door::{Door, IncomingClient};
 use listener_http::Connection;
@@ -19,6 +19,7 @@ const QUERY_TOKEN_ROUTES: [&str; 3] = [
     "/topics/{topic}/records",
 ];
 const PARAMETER: &str = "access_token=";
+const X_REQUESTED_WITH: HeaderName = HeaderName::from_static("x-requested-with");
 
 /// Returns the client to authenticate, or `None` if the request needs no login. Also removes an access token from the
 /// query.
@@ -48,7 +49,7 @@ pub(crate) fn visitor(
 }
 
 pub(crate) fn take_token(uri: &mut Uri) -> Option<LoginProof> {
-    let parameters = uri.query()?.split('&');
+    let parameters = uri.query().filter(|it| it.contains(PARAMETER))?.split('&');
     let (tokens, others): (Vec<&str>, _) = parameters.partition(|it| it.starts_with(PARAMETER));
     let proof = match tokens[..] {
         [] => return None,
@@ -63,7 +64,7 @@ pub(crate) fn take_token(uri: &mut Uri) -> Option<LoginProof> {
 
 /// Returns whether the request comes from a page with its own login form, which says so with `X-Requested-With`.
 pub(crate) fn has_own_form(headers: &HeaderMap) -> bool {
-    headers.contains_key("x-requested-with")
+    headers.contains_key(X_REQUESTED_WITH)
 }
 
 /// Removes the `Basic` challenge from a 401 response. Otherwise a browser would open its own login dialog, and remember

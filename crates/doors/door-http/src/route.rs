@@ -1,14 +1,13 @@
 //! The route table, and the checks that apply to all routes.
 
-use axum::Router;
 use axum::http::request::Parts;
-use axum::http::{HeaderValue, Method, Uri, header};
-use axum::routing::{MethodRouter, delete, get, head, post};
+use axum::http::{HeaderValue, Method, header};
 use model::ErrorCode;
 
 use crate::error::HttpError;
 use crate::hosts::AllowedHosts;
 use crate::input::{check_path, check_query, check_transfer};
+use crate::router::{Endpoint, endpoint};
 use crate::{
     Origin, batches, browse, cors, fetch, groups, index, last, leases, lists, mqtt_names, poll,
     publish, scheduled, stream, subscriptions, transactions, ws,
@@ -26,59 +25,68 @@ pub struct Route {
     pub method: &'static str,
     /// The path, with parameters in braces as in the OpenAPI file.
     pub path: &'static str,
-    router: fn() -> MethodRouter,
+    pub(crate) endpoint: fn() -> Endpoint,
 }
 
 static DATA_ROUTES: &[Route] = &[
-    route("GET", "/", || get(index::index)),
-    route("POST", "/publish", || post(publish::publish)),
-    route("GET", "/poll", || get(poll::poll)),
-    route("POST", "/poll", || post(poll::poll)),
-    route("POST", "/subscribe", || post(groups::subscribe)),
-    route("POST", "/unsubscribe", || post(groups::unsubscribe)),
-    route("GET", "/topic-names", || get(lists::topic_names)),
-    route("GET", "/subscribers", || get(subscriptions::list)),
-    route("POST", "/commit", || post(groups::commit)),
-    route("POST", "/take", || post(leases::take)),
-    route("POST", "/ack", || post(leases::ack)),
-    route("POST", "/nack", || post(leases::nack)),
-    route("POST", "/extend", || post(leases::extend)),
-    route("POST", "/reject", || post(leases::reject)),
-    route("GET", "/topics", lists::topics_handler),
-    route("POST", "/topics/{topic}/records", || post(publish::records)),
-    route("HEAD", "/topics/{topic}/records", || head(publish::probe)),
-    route("POST", "/producers", || post(batches::producers)),
-    route("POST", "/topics/{topic}/batches", || post(batches::append)),
-    route("GET", "/topics/{topic}/batches", || get(fetch::batches)),
-    route("POST", "/topics/{topic}/fetch", || post(fetch::batches)),
-    route("GET", "/topics/{topic}/stream", || get(stream::stream)),
-    route("POST", "/topics/{topic}/stream", || post(stream::stream)),
-    route("GET", "/topics/{topic}/ws", || get(ws::socket)),
-    route("GET", "/topics/{topic}/last", || get(last::last)),
-    route("GET", "/topics/{topic}/browse", || get(browse::browse)),
-    route("POST", "/topics/{topic}/browse", || post(browse::browse)),
-    route("POST", "/mqtt/publish", || post(mqtt_names::publish)),
-    route("POST", "/mqtt/stream", || post(mqtt_names::stream)),
-    route("POST", "/transactions", || post(transactions::transact)),
-    route("GET", "/topics/{topic}/scheduled", || get(scheduled::list)),
+    route("GET", "/", || endpoint(index::index)),
+    route("POST", "/publish", || endpoint(publish::publish)),
+    route("GET", "/poll", || endpoint(poll::poll)),
+    route("POST", "/poll", || endpoint(poll::poll)),
+    route("POST", "/subscribe", || endpoint(groups::subscribe)),
+    route("POST", "/unsubscribe", || endpoint(groups::unsubscribe)),
+    route("GET", "/topic-names", || endpoint(lists::topic_names)),
+    route("GET", "/subscribers", || endpoint(subscriptions::list)),
+    route("POST", "/commit", || endpoint(groups::commit)),
+    route("POST", "/take", || endpoint(leases::take)),
+    route("POST", "/ack", || endpoint(leases::ack)),
+    route("POST", "/nack", || endpoint(leases::nack)),
+    route("POST", "/extend", || endpoint(leases::extend)),
+    route("POST", "/reject", || endpoint(leases::reject)),
+    route("GET", "/topics", lists::topics_endpoint),
+    route("POST", "/topics/{topic}/records", || {
+        endpoint(publish::records)
+    }),
+    route("HEAD", "/topics/{topic}/records", || {
+        endpoint(publish::probe)
+    }),
+    route("POST", "/producers", || endpoint(batches::producers)),
+    route("POST", "/topics/{topic}/batches", || {
+        endpoint(batches::append)
+    }),
+    route("GET", "/topics/{topic}/batches", || {
+        endpoint(fetch::batches)
+    }),
+    route("POST", "/topics/{topic}/fetch", || endpoint(fetch::batches)),
+    route("GET", "/topics/{topic}/stream", || endpoint(stream::stream)),
+    route("POST", "/topics/{topic}/stream", || {
+        endpoint(stream::stream)
+    }),
+    route("GET", "/topics/{topic}/ws", || endpoint(ws::socket)),
+    route("GET", "/topics/{topic}/last", || endpoint(last::last)),
+    route("GET", "/topics/{topic}/browse", || endpoint(browse::browse)),
+    route("POST", "/topics/{topic}/browse", || {
+        endpoint(browse::browse)
+    }),
+    route("POST", "/mqtt/publish", || endpoint(mqtt_names::publish)),
+    route("POST", "/mqtt/stream", || endpoint(mqtt_names::stream)),
+    route("POST", "/transactions", || endpoint(transactions::transact)),
+    route("GET", "/topics/{topic}/scheduled", || {
+        endpoint(scheduled::list)
+    }),
     route("DELETE", "/topics/{topic}/scheduled/{id}", || {
-        delete(scheduled::cancel)
+        endpoint(scheduled::cancel)
     }),
 ];
 
 /// The routes for health checks. They need no login, and are served even if the connection limit has been reached.
 pub(crate) const HEALTH_PATHS: [&str; 2] = ["/healthz", "/readyz"];
-pub(crate) const UNMATCHED: &str = "unmatched";
 
-pub const fn route(
-    method: &'static str,
-    path: &'static str,
-    router: fn() -> MethodRouter,
-) -> Route {
+pub const fn route(method: &'static str, path: &'static str, endpoint: fn() -> Endpoint) -> Route {
     Route {
         method,
         path,
-        router,
+        endpoint,
     }
 }
 
@@ -93,25 +101,6 @@ impl RouteTable {
 
     pub fn all(self) -> impl Iterator<Item = &'static Route> {
         DATA_ROUTES.iter().chain(self.admin)
-    }
-
-    pub(crate) fn router(self, origins: &[Origin]) -> Router {
-        let table = self.all().fold(Router::new(), |router, route| {
-            router.route(route.path, (route.router)())
-        });
-        let unknown = "this path does not exist; GET / lists all paths";
-        let table = table
-            .fallback(async move || HttpError::new(ErrorCode::NotFound, unknown))
-            .method_not_allowed_fallback(async move |method: Method, uri: Uri| {
-                self.not_allowed(&method, self.label(uri.path()), None)
-            });
-        // Add the CORS layer only if needed: each layer costs memory in every waiting request.
-        let table = match origins {
-            [] => table,
-            allowed => table.layer(cors::layer(allowed)),
-        };
-        // Builds the handlers' services once, instead of for each request.
-        table.with_state(())
     }
 
     /// Returns a 405 error whose `allow` header lists the other methods of this route. By default, the error message
@@ -148,29 +137,6 @@ impl RouteTable {
             Err(_) => refusal,
         }
     }
-
-    /// Returns the route pattern that `path` matches, as a metrics label. A router layer could provide it, but would cost a
-    /// kilobyte in every waiting request.
-    pub(crate) fn label(self, path: &str) -> &'static str {
-        let matches = |pattern: &str| {
-            let mut parts = path.as_bytes().split(|byte| *byte == b'/');
-            let mut patterns = pattern.as_bytes().split(|byte| *byte == b'/');
-            loop {
-                match (patterns.next(), parts.next()) {
-                    (None, None) => return true,
-                    (Some(pattern), Some(part)) if pattern == part => {}
-                    (Some(pattern), Some(part))
-                        if pattern.starts_with(b"{") && !part.is_empty() => {}
-                    _ => return false,
-                }
-            }
-        };
-        self.all()
-            // No route starts with a parameter, so comparing the first letter rules out most routes.
-            .filter(|route| route.path.as_bytes().get(1) == path.as_bytes().get(1))
-            .find(|route| matches(route.path))
-            .map_or(UNMATCHED, |route| route.path)
-    }
 }
 
 /// Validates the host, transfer coding, path, query and origin of a request before it is routed.
@@ -184,36 +150,4 @@ pub(crate) fn check(
     check_path(&request.uri)?;
     check_query(&request.uri)?;
     cors::check(&request.headers, allowed)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_label_of_a_path_is_its_route_pattern() {
-        const ADMIN: &[Route] = &[route(
-            "POST",
-            "/admin/groups/{group}/reset",
-            MethodRouter::new,
-        )];
-        let cases = [
-            ("/", "/"),
-            ("/poll", "/poll"),
-            ("/topics", "/topics"),
-            ("/topics/x/last", "/topics/{topic}/last"),
-            ("/admin/groups/g/reset", "/admin/groups/{group}/reset"),
-            ("/topics/", UNMATCHED),
-            ("/topics//last", UNMATCHED),
-            ("/topics/x/last/more", UNMATCHED),
-            ("*", UNMATCHED),
-        ];
-        for (path, expected) in cases {
-            assert_eq!(
-                RouteTable::with_admin(ADMIN).label(path),
-                expected,
-                "{path}"
-            );
-        }
-    }
 }

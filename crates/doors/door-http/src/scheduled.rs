@@ -1,15 +1,12 @@
 //! The routes that list and cancel scheduled messages.
 
-use axum::extract::Path;
-use axum::extract::rejection::PathRejection;
 use broker::{SCHEDULED_PAGE_DEFAULT, ScheduledMessage};
 use http_api::{DeletedAnswer, ScheduledAnswer, ScheduledMessageAnswer, scheduled_answer};
-use model::ErrorCode;
 use serde::Deserialize;
 
 use crate::door::Door;
 use crate::error::HttpError;
-use crate::input::{Query, TopicParam, topic_name};
+use crate::input::{PathParam, Query, TopicParam};
 use crate::reply::{self, Reply};
 
 #[derive(Debug, Deserialize)]
@@ -56,12 +53,10 @@ pub struct CancelQuery {
 /// `DELETE /topics/{topic}/scheduled/{id}`: cancels a message that has not been delivered yet.
 pub(crate) async fn cancel(
     door: Door,
-    path: Result<Path<(String, String)>, PathRejection>,
+    TopicParam(topic): TopicParam,
+    PathParam(in_path): PathParam<1>,
     Query(query): Query<CancelQuery>,
 ) -> Reply {
-    let not_text = |_| HttpError::new(ErrorCode::InvalidPath, "the path is not UTF-8");
-    let Path((topic, in_path)) = path.map_err(not_text)?;
-    let topic = topic_name(&topic)?;
     let id = match query.id {
         None => in_path,
         Some(id) if in_path == "-" => id,

@@ -4,27 +4,25 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::body::{Body, HttpBody as _};
 use axum::extract::Request;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderName, StatusCode, Version, header};
+use axum::http::{HeaderMap, Method, StatusCode, Version, header};
 use axum::response::{IntoResponse as _, Response};
-use futures_util::future::{BoxFuture, ready};
+use futures_util::future::ready;
 use futures_util::stream;
 use http_body_util::BodyExt as _;
-use hyper::service::Service as _;
-use hyper_util::service::TowerToHyperService;
 use listener::{Budget, LimitError, UNCOUNTED_BYTES};
 use listener_http::websocket::BinaryService;
 use listener_http::{Connection, Handler};
 
-use crate::cors::{self, is_by_link};
+use crate::cors::{self, CorsHeaders, is_by_link};
 use crate::door::Door;
 use crate::error::HttpError;
 use crate::event_source::{accepts_only_events, as_retry_event};
 use crate::hosts::AllowedHosts;
 use crate::route::RouteTable;
+use crate::router::{PathMatch, RequestContext, ResponseFuture, Router, UNMATCHED};
 use crate::ws::mqtt;
 use crate::{BrokerMapListener, HostName, Origin, console, log_in, route};
 
@@ -79,7 +77,7 @@ impl Default for ServerOptions {
 pub fn handler(door: door::Door, routes: RouteTable, options: ServerOptions) -> Arc<dyn Handler> {
     Arc::new(HttpHandler {
         hosts: AllowedHosts::new(&options.hosts),
-        router: TowerToHyperService::new(routes.router(&options.origins)),
+        router: Arc::new(Router::new(routes)),
         door: Door::new(door, routes, options),
     })
 }
@@ -89,13 +87,21 @@ struct HttpHandler {
     /// The door with the rights of an anonymous client.
     door: Door,
     hosts: AllowedHosts,
-    router: TowerToHyperService<Router>,
+    router: Arc<Router>,
+}
+
+/// The changes that a request's headers call for in any response to it.
+struct ResponseStyle {
+    cors: CorsHeaders,
+    has_login_form: bool,
+    accepts_only_events: bool,
 }
 
 impl Handler for HttpHandler {
-    fn handle(&self, request: Request, from: &Arc<Connection>) -> BoxFuture<'static, Response> {
+    fn handle(&self, request: Request, from: &Arc<Connection>) -> ResponseFuture {
         let (mut parts, body) = request.into_parts();
-        let label = self.door.routes().label(parts.uri.path());
+        let path = self.router.find(parts.uri.path());
+        let label = path.pattern;
         from.activity.set_protocol("http");
 
         // TLS needs no host check: the browser has already matched the name against the certificate.
@@ -114,7 +120,7 @@ impl Handler for HttpHandler {
                 .unwrap_or_else(|refusal| self.refused(mqtt::PATH, refusal, &parts.headers));
             return Box::pin(ready(response));
         }
-        if label == route::UNMATCHED {
+        if label == UNMATCHED {
             let why = "on this port, MQTT is at /mqtt; an MQTT port takes any path";
             mqtt::log_refusal(&self.door, &parts, from, &HttpError::invalid_request(why));
         }
@@ -126,23 +132,22 @@ impl Handler for HttpHandler {
             return Box::pin(ready(response));
         }
 
-        parts.extensions.insert(Arc::clone(from));
-        let Some(visitor) = log_in::visitor(&self.door, &mut parts, label, from) else {
-            return self.route(self.door.clone(), label, parts, body);
+        let from = Arc::clone(from);
+        let Some(visitor) = log_in::visitor(&self.door, &mut parts, label, &from) else {
+            return self.route(self.door.clone(), from, path, parts, body);
         };
         if let Some(authenticated) = self.door.authenticate_now(&visitor) {
-            return self.route(self.door.with(authenticated), label, parts, body);
+            return self.route(self.door.with(authenticated), from, path, parts, body);
         }
 
-        let routes = self.clone();
+        let this = self.clone();
         Box::pin(async move {
-            match routes.door.authenticate(&visitor).await {
+            match this.door.authenticate(&visitor).await {
                 Ok(authenticated) => {
-                    routes
-                        .route(routes.door.with(authenticated), label, parts, body)
-                        .await
+                    let door = this.door.with(authenticated);
+                    this.route(door, from, path, parts, body).await
                 }
-                Err(error) => routes.refused(label, error.into(), &parts.headers),
+                Err(error) => this.refused(label, error.into(), &parts.headers),
             }
         })
     }
@@ -159,26 +164,42 @@ impl Handler for HttpHandler {
 impl HttpHandler {
     fn route(
         &self,
-        door: Door,
-        label: &'static str,
-        mut parts: Parts,
+        mut door: Door,
+        connection: Arc<Connection>,
+        path: PathMatch,
+        parts: Parts,
         body: Body,
-    ) -> BoxFuture<'static, Response> {
-        let accepts_only_events = accepts_only_events(&parts.headers);
-        let has_login_form = log_in::has_own_form(&parts.headers);
+    ) -> ResponseFuture {
+        let origins = &self.door.options().origins;
+        let style = ResponseStyle::new(&parts.headers, origins);
+        let is_head = parts.method == Method::HEAD;
 
         // A link or an image on any web page must not make this node subscribe to a gossip topic.
-        let door = if is_by_link(&parts.method, &parts.headers) {
-            door.with(door.passive())
-        } else {
-            door
+        if is_by_link(&parts.method, &parts.headers) {
+            door = door.with(door.passive());
+        }
+
+        let answer: ResponseFuture = match self.router.endpoint(path, &parts.method) {
+            Ok(endpoint) => {
+                let context = RequestContext {
+                    door: door.clone(),
+                    connection,
+                    pattern: path.pattern,
+                };
+                endpoint.call(Request::from_parts(parts, body), context)
+            }
+            Err(_) if parts.method == Method::OPTIONS && !origins.is_empty() => {
+                Box::pin(ready(cors::preflight(&parts.headers)))
+            }
+            Err(refusal) => Box::pin(ready(refusal.into_response())),
         };
-        parts.extensions.insert(door.clone());
-        let answer = self.router.call(Request::from_parts(parts, body));
 
         // Box the steps that rarely run, to keep this future small: every waiting request holds it.
         Box::pin(async move {
-            let Ok(mut response) = answer.await;
+            let mut response = answer.await;
+            if is_head {
+                remove_body(&mut response);
+            }
             // Count only large responses of known length against the budget. A streamed response reserves its own
             // memory.
             if response.body().size_hint().exact() > Some(UNCOUNTED_BYTES as u64) {
@@ -188,16 +209,8 @@ impl HttpHandler {
             if response.status() == StatusCode::UNAUTHORIZED {
                 door.count_missing_login();
             }
-            if has_login_form {
-                log_in::withdraw_password_challenge(&mut response);
-            }
-            door.count_request(label, response.status());
-
-            if accepts_only_events {
-                as_retry_event(response)
-            } else {
-                response
-            }
+            door.count_request(path.pattern, response.status());
+            style.apply(response)
         })
     }
 
@@ -212,21 +225,43 @@ impl HttpHandler {
     }
 }
 
+impl ResponseStyle {
+    fn new(request: &HeaderMap, origins: &[Origin]) -> Self {
+        Self {
+            cors: CorsHeaders::new(request, origins),
+            has_login_form: log_in::has_own_form(request),
+            accepts_only_events: accepts_only_events(request),
+        }
+    }
+
+    fn apply(self, mut response: Response) -> Response {
+        self.cors.add_to(response.headers_mut());
+        if self.has_login_form {
+            log_in::withdraw_password_challenge(&mut response);
+        }
+        if self.accepts_only_events {
+            as_retry_event(response)
+        } else {
+            response
+        }
+    }
+}
+
 /// Builds the response to a request that is refused before routing, in a form that browsers can read.
 pub(crate) fn refused(
     refusal: HttpError,
     request_headers: &HeaderMap,
     origins: &[Origin],
 ) -> Response {
-    let mut response = refusal.into_response();
-    cors::allow(&mut response, request_headers, origins);
-    if log_in::has_own_form(request_headers) {
-        log_in::withdraw_password_challenge(&mut response);
-    }
-    if accepts_only_events(request_headers) {
-        as_retry_event(response)
-    } else {
-        response
+    ResponseStyle::new(request_headers, origins).apply(refusal.into_response())
+}
+
+/// Turns a response into one for a HEAD request, which states the length of the body if that is known.
+fn remove_body(response: &mut Response) {
+    let body = std::mem::take(response.body_mut());
+    if let Some(length) = body.size_hint().exact() {
+        let header = response.headers_mut().entry(header::CONTENT_LENGTH);
+        header.or_insert_with(|| length.into());
     }
 }
 
@@ -238,15 +273,8 @@ async fn counted(budget: &Budget, response: Response) -> Response {
     };
     let length = whole.len().into();
     parts.headers.insert(header::CONTENT_LENGTH, length);
-    let mut refusal = match budget.counted(whole).await {
-        Ok(pieces) => return Response::from_parts(parts, Body::from_stream(stream::iter(pieces))),
+    match budget.counted(whole).await {
+        Ok(pieces) => Response::from_parts(parts, Body::from_stream(stream::iter(pieces))),
         Err(error) => HttpError::from(error).into_response(),
-    };
-    // Copy the CORS headers, so that a cross-origin page can read the error.
-    let is_cors =
-        |name: &HeaderName| *name == header::VARY || name.as_str().starts_with("access-control-");
-    for (name, value) in parts.headers.iter().filter(|(name, _)| is_cors(name)) {
-        refusal.headers_mut().append(name, value.clone());
     }
-    refusal
 }

@@ -3,13 +3,9 @@
 
 use std::sync::Arc;
 
-use axum::Router;
 use axum::extract::Request;
 use axum::http::{HeaderMap, Version};
 use axum::response::{IntoResponse, Response};
-use futures_util::future::BoxFuture;
-use hyper::service::Service as _;
-use hyper_util::service::TowerToHyperService;
 use listener::{LimitError, Limits, Listener, Service, SharedPort, TransportOptions};
 use listener_http::{Connection, ConnectionReuse, Handler, HttpService};
 use model::limits::DISCOVERY_CONNECTIONS_MAX;
@@ -17,6 +13,7 @@ use tokio::net::TcpListener;
 
 use crate::error::HttpError;
 use crate::route;
+use crate::router::ResponseFuture;
 
 /// Serves one small request per connection, until the future is dropped. `kafka` and `mqtt` get the connections of
 /// those protocols.
@@ -38,16 +35,17 @@ pub async fn serve_short_requests(
         .await;
 }
 
-pub(crate) fn handler_of(router: Router) -> Arc<dyn Handler> {
-    Arc::new(RouterHandler(TowerToHyperService::new(router)))
+pub(crate) fn handler_of(
+    respond: impl Fn(Request) -> ResponseFuture + Send + Sync + 'static,
+) -> Arc<dyn Handler> {
+    Arc::new(FunctionHandler(respond))
 }
 
-struct RouterHandler(TowerToHyperService<Router>);
+struct FunctionHandler<F>(F);
 
-impl Handler for RouterHandler {
-    fn handle(&self, request: Request, _: &Arc<Connection>) -> BoxFuture<'static, Response> {
-        let response = self.0.call(request);
-        Box::pin(async { response.await.into_response() })
+impl<F: Fn(Request) -> ResponseFuture + Send + Sync> Handler for FunctionHandler<F> {
+    fn handle(&self, request: Request, _: &Arc<Connection>) -> ResponseFuture {
+        self.0(request)
     }
 
     fn refuse(&self, why: LimitError, _: &HeaderMap) -> Response {

@@ -3,8 +3,7 @@
 
 use std::sync::Arc;
 
-use axum::Router;
-use axum::http::request::Parts;
+use futures_util::future::ready;
 use listener_http::Handler;
 
 use crate::error::HttpError;
@@ -17,15 +16,15 @@ use crate::{Origin, console};
 pub fn waiting_handler(
     origins: Vec<Origin>,
     serves_console: bool,
-    waits_for: impl Fn() -> String + Clone + Send + Sync + 'static,
+    waits_for: impl Fn() -> String + Send + Sync + 'static,
 ) -> Arc<dyn Handler> {
-    let refuse = move |request: Parts| {
+    handler_of(move |request| {
+        let (request, _) = request.into_parts();
         let page = console::respond(&request).filter(|_| serves_console);
         let response = page.unwrap_or_else(|| {
             let refusal = HttpError::not_registered(&waits_for());
             refused(refusal, &request.headers, &origins)
         });
-        async { response }
-    };
-    handler_of(Router::new().fallback(refuse))
+        Box::pin(ready(response))
+    })
 }

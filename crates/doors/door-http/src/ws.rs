@@ -17,7 +17,6 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Extension;
 use broker::{Delivered, GroupError, Operation, Resource, TopicSelection};
 use door::{Delivery, Encoding, Subscription};
 use futures_util::future::maybe_done;
@@ -33,7 +32,7 @@ use crate::convert::{popped_gap, popped_record, unavailable_frame};
 use crate::door::Door;
 use crate::error::HttpError;
 use crate::follow::{FollowQuery, follow};
-use crate::input::{Query, TopicsParam};
+use crate::input::{Query, Reader, TopicsParam};
 use crate::paced::PacedResponse;
 use crate::publish::AnyReceipt;
 use crate::record_text::WHOLE_BYTES_MAX;
@@ -70,7 +69,7 @@ pub(crate) async fn socket(
     door: Door,
     TopicsParam(topics): TopicsParam,
     Query(query): Query<FollowQuery>,
-    Extension(connection): Extension<Arc<Connection>>,
+    Reader { connection, .. }: Reader,
     handshake: Handshake,
 ) -> Reply {
     let topic = match &topics {

@@ -21,8 +21,9 @@ pub fn media_type(headers: &HeaderMap) -> Option<String> {
 /// Rejects transfer codings other than `chunked`: hyper would pass the body on without decoding it.
 pub(crate) fn check_transfer(headers: &HeaderMap) -> Result<(), HttpError> {
     let mut codings = listed(headers, &header::TRANSFER_ENCODING);
-    match (codings.next().as_deref(), codings.next()) {
-        (None | Some("chunked"), None) => Ok(()),
+    match codings.next() {
+        None => Ok(()),
+        Some(only) if only.eq_ignore_ascii_case(b"chunked") && codings.next().is_none() => Ok(()),
         _ => {
             let message = "the only transfer coding is 'chunked'; compress with 'content-encoding'";
             Err(HttpError::new(
@@ -34,11 +35,13 @@ pub(crate) fn check_transfer(headers: &HeaderMap) -> Result<(), HttpError> {
 }
 
 pub fn coding(headers: &HeaderMap) -> Result<ContentCoding, HttpError> {
-    let codings = listed(headers, &header::CONTENT_ENCODING);
-    let codings: Vec<String> = codings.filter(|coding| coding != "identity").collect();
-    match codings.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-        [] => Ok(ContentCoding::Plain),
-        ["gzip" | "x-gzip"] => Ok(ContentCoding::Gzip),
+    let is_gzip =
+        |it: &[u8]| it.eq_ignore_ascii_case(b"gzip") || it.eq_ignore_ascii_case(b"x-gzip");
+    let mut codings = listed(headers, &header::CONTENT_ENCODING)
+        .filter(|it| !it.eq_ignore_ascii_case(b"identity"));
+    match codings.next() {
+        None => Ok(ContentCoding::Plain),
+        Some(only) if is_gzip(only) && codings.next().is_none() => Ok(ContentCoding::Gzip),
         _ => {
             let message = "a body is compressed with gzip or not at all: see 'content-encoding'";
             let refusal = HttpError::new(ErrorCode::UnsupportedMediaType, message);
@@ -48,12 +51,12 @@ pub fn coding(headers: &HeaderMap) -> Result<ContentCoding, HttpError> {
     }
 }
 
-/// Returns the lower-case elements of a comma-separated header, which may be repeated.
-fn listed(headers: &HeaderMap, name: &HeaderName) -> impl Iterator<Item = String> {
+/// Returns the elements of a comma-separated header, which may be repeated.
+fn listed<'a>(
+    headers: &'a HeaderMap,
+    name: &HeaderName,
+) -> impl Iterator<Item = &'a [u8]> + use<'a> {
     let values = headers.get_all(name).iter();
-    let texts = values.map(|value| String::from_utf8_lossy(value.as_bytes()).to_ascii_lowercase());
-    texts.flat_map(|text| {
-        let elements = text.split(',').map(|element| element.trim().to_owned());
-        elements.filter(|it| !it.is_empty()).collect::<Vec<_>>()
-    })
+    let elements = values.flat_map(|value| value.as_bytes().split(|byte| *byte == b','));
+    elements.map(<[u8]>::trim_ascii).filter(|it| !it.is_empty())
 }

@@ -6,6 +6,7 @@ use files::text::{Utf16Error, utf_8_text};
 use futures_util::FutureExt as _;
 use http_api::{explained, parse_repairing};
 use listener_http::BodyReader;
+use memchr::memchr2_iter;
 use memory::Reservation;
 use model::ErrorCode;
 use model::limits::JSON_DEPTH_MAX;
@@ -14,6 +15,7 @@ use serde::de::DeserializeOwned;
 use super::content::{CURL_DEFAULT, coding, media_type};
 use crate::door::Door;
 use crate::error::HttpError;
+use crate::router::RequestContext;
 
 /// A JSON body with its memory reservation, which the handler must keep while it uses the value.
 ///
@@ -22,12 +24,21 @@ use crate::error::HttpError;
 #[derive(Debug)]
 pub struct Json<T>(pub T, pub Reservation);
 
-impl<T: DeserializeOwned> FromRequest<()> for Json<T> {
+impl<T: DeserializeOwned> FromRequest<RequestContext> for Json<T> {
     type Rejection = HttpError;
 
+    fn from_request(
+        request: Request,
+        context: &RequestContext,
+    ) -> impl Future<Output = Result<Self, HttpError>> {
+        Self::read(&context.door, request)
+    }
+}
+
+impl<T: DeserializeOwned> Json<T> {
     // This is not an `async fn`, because that would keep a second copy of the request in its future.
-    fn from_request(request: Request, (): &()) -> impl Future<Output = Result<Self, HttpError>> {
-        receive(request).map(|received| {
+    pub fn read(door: &Door, request: Request) -> impl Future<Output = Result<Self, HttpError>> {
+        receive(door, request).map(|received| {
             let (bytes, mut memory) = received?;
             let value = parse_json(&bytes)?;
             memory.shrink_to(bytes.len());
@@ -37,8 +48,7 @@ impl<T: DeserializeOwned> FromRequest<()> for Json<T> {
 }
 
 /// Reads a JSON body, and reserves the memory for parsing it.
-async fn receive(request: Request) -> Result<(Bytes, Reservation), HttpError> {
-    let door = &Door::of(request.extensions())?;
+async fn receive(door: &Door, request: Request) -> Result<(Bytes, Reservation), HttpError> {
     let (parts, body) = request.into_parts();
     let coding = coding(&parts.headers)?;
     if !media_type(&parts.headers).is_none_or(|media| counts_as_json(&media)) {
@@ -107,6 +117,11 @@ pub(crate) fn json_refusal(text: &[u8], error: &serde_json::Error) -> HttpError 
 
 /// Returns whether brackets nest deeper than [`JSON_DEPTH_MAX`]. The text need not be valid JSON.
 fn is_too_deep(json: &[u8]) -> bool {
+    // Counting all opening brackets is much faster than following the strings, and settles nearly every body.
+    if memchr2_iter(b'[', b'{', json).nth(JSON_DEPTH_MAX).is_none() {
+        return false;
+    }
+
     let mut depth = 0_usize;
     let mut in_string = false;
     let mut escaped = false;

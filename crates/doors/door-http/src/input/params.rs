@@ -1,35 +1,34 @@
 //! Parameters from either the query or a JSON body. A cursor can be too long for a query.
 
-use axum::extract::{FromRequest, FromRequestParts, Request};
+use axum::extract::{FromRequest, Request};
 use axum::http::Method;
 use listener_http::BodyReader;
 use serde::de::DeserializeOwned;
 
 use super::content::coding;
 use super::json::Json;
-use super::query::Query;
+use super::query::read_query;
 use crate::door::Door;
 use crate::error::HttpError;
+use crate::router::RequestContext;
 
 /// The parameters of a request, from the JSON body of a POST or else from the query.
 #[derive(Debug)]
 pub(crate) struct Params<T>(pub(crate) T);
 
-impl<T: DeserializeOwned> FromRequest<()> for Params<T> {
+impl<T: DeserializeOwned> FromRequest<RequestContext> for Params<T> {
     type Rejection = HttpError;
 
-    async fn from_request(request: Request, (): &()) -> Result<Self, HttpError> {
+    async fn from_request(request: Request, context: &RequestContext) -> Result<Self, HttpError> {
         let has_body = !axum::body::HttpBody::is_end_stream(request.body());
         if request.method() != Method::POST || !has_body {
-            let (mut parts, _) = request.into_parts();
-            let Query(params) = Query::from_request_parts(&mut parts, &()).await?;
-            return Ok(Self(params));
+            return read_query(request.uri()).map(Self);
         }
         if request.uri().query().is_some_and(|query| !query.is_empty()) {
             return Err(in_both());
         }
         // Release the reservation now: a poll may wait for minutes, and keeps little of the body.
-        let Json(params, _) = Json::from_request(request, &()).await?;
+        let Json(params, _) = Json::read(&context.door, request).await?;
         Ok(Self(params))
     }
 }

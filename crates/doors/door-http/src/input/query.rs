@@ -1,15 +1,19 @@
 //! Extractors for path and query parameters.
 
-use axum::extract::rejection::{PathRejection, QueryRejection};
-use axum::extract::{FromRequestParts, Path};
+use std::borrow::Cow;
+
+use axum::extract::FromRequestParts;
+use axum::extract::rejection::QueryRejection;
 use axum::http::Uri;
 use axum::http::request::Parts;
 use broker::{ReadStart, TopicSelection};
 use http_api::plain_words;
 use model::{ErrorCode, Timestamp, TopicName};
+use percent_encoding::percent_decode;
 use serde::de::DeserializeOwned;
 
 use crate::error::HttpError;
+use crate::router::RequestContext;
 
 #[derive(Debug)]
 pub struct Query<T>(pub T);
@@ -36,12 +40,14 @@ fn query_refusal(rejection: QueryRejection) -> HttpError {
 #[derive(Debug)]
 pub struct TopicParam(pub TopicName);
 
-impl<S: Send + Sync> FromRequestParts<S> for TopicParam {
+impl FromRequestParts<RequestContext> for TopicParam {
     type Rejection = HttpError;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, HttpError> {
-        let PathParam(name) = PathParam::from_request_parts(parts, state).await?;
-        topic_name(&name).map(Self)
+    async fn from_request_parts(
+        parts: &mut Parts,
+        context: &RequestContext,
+    ) -> Result<Self, HttpError> {
+        topic_name(&context.parameter(parts.uri.path(), 0)?).map(Self)
     }
 }
 
@@ -49,31 +55,32 @@ impl<S: Send + Sync> FromRequestParts<S> for TopicParam {
 #[derive(Debug)]
 pub(crate) struct TopicsParam(pub(crate) TopicSelection);
 
-impl<S: Send + Sync> FromRequestParts<S> for TopicsParam {
+impl FromRequestParts<RequestContext> for TopicsParam {
     type Rejection = HttpError;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, HttpError> {
-        let PathParam(text) = PathParam::from_request_parts(parts, state).await?;
-        Ok(Self(TopicSelection::parse([text.as_str()])?))
+    async fn from_request_parts(
+        parts: &mut Parts,
+        context: &RequestContext,
+    ) -> Result<Self, HttpError> {
+        let text = context.parameter(parts.uri.path(), 0)?;
+        Ok(Self(TopicSelection::parse([&*text])?))
     }
 }
 
-/// The route's only path parameter, percent-decoded.
+/// A path parameter, percent-decoded. `INDEX` counts the route's parameters from 0.
 #[derive(Debug)]
-pub struct PathParam(pub String);
+pub struct PathParam<const INDEX: usize = 0>(pub String);
 
-impl<S: Send + Sync> FromRequestParts<S> for PathParam {
+impl<const INDEX: usize> FromRequestParts<RequestContext> for PathParam<INDEX> {
     type Rejection = HttpError;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, HttpError> {
-        match Path::<String>::from_request_parts(parts, state).await {
-            Ok(Path(text)) => Ok(Self(text)),
-            Err(PathRejection::FailedToDeserializePathParams(_)) => Err(HttpError::new(
-                ErrorCode::InvalidPath,
-                "the path is not UTF-8",
-            )),
-            Err(_) => Err(HttpError::internal("the route has no path parameter")),
-        }
+    async fn from_request_parts(
+        parts: &mut Parts,
+        context: &RequestContext,
+    ) -> Result<Self, HttpError> {
+        Ok(Self(
+            context.parameter(parts.uri.path(), INDEX)?.into_owned(),
+        ))
     }
 }
 
@@ -85,11 +92,12 @@ pub fn topic_name(text: &str) -> Result<TopicName, HttpError> {
 
 /// Rejects a path with a `.` or `..` segment or an encoded NUL.
 pub(crate) fn check_path(uri: &Uri) -> Result<(), HttpError> {
-    let bad = |part: &str| {
-        let plain = part.to_ascii_lowercase().replace("%2e", ".");
-        plain == "." || plain == ".." || plain.contains("%00")
+    let is_forbidden = |segment: &[u8]| {
+        let decoded = Cow::from(percent_decode(segment));
+        matches!(&*decoded, b"." | b"..") || decoded.contains(&0)
     };
-    if uri.path().split('/').any(bad) {
+    let mut segments = uri.path().as_bytes().split(|byte| *byte == b'/');
+    if segments.any(is_forbidden) {
         return Err(HttpError::new(
             ErrorCode::InvalidPath,
             "the path contains '.', '..' or NUL",
@@ -111,17 +119,17 @@ pub(crate) fn check_query(uri: &Uri) -> Result<(), HttpError> {
 
 /// Percent-decodes `text`. A `%` without two hex digits is kept.
 fn unescaped(text: &[u8]) -> Vec<u8> {
-    percent_encoding::percent_decode(text).collect()
+    percent_decode(text).collect()
 }
 
 #[derive(Debug, serde::Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct NoQuery {}
 
-impl FromRequestParts<()> for NoQuery {
+impl<S: Send + Sync> FromRequestParts<S> for NoQuery {
     type Rejection = HttpError;
 
-    async fn from_request_parts(parts: &mut Parts, (): &()) -> Result<Self, HttpError> {
+    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, HttpError> {
         read_query(&parts.uri)
     }
 }

@@ -1,5 +1,6 @@
 //! The request properties that the routes for reading records need.
 
+use std::convert::Infallible;
 use std::sync::Arc;
 
 use axum::extract::FromRequestParts;
@@ -13,6 +14,7 @@ use crate::cors::is_by_link;
 use crate::door::Door;
 use crate::error::HttpError;
 use crate::route::RouteTable;
+use crate::router::RequestContext;
 
 /// The connection and method of a read request. They are copied, because borrowing the request head would pin hyper's
 /// read buffer.
@@ -66,16 +68,17 @@ impl Reader {
     }
 }
 
-impl FromRequestParts<()> for Reader {
-    type Rejection = HttpError;
+impl FromRequestParts<RequestContext> for Reader {
+    type Rejection = Infallible;
 
-    async fn from_request_parts(parts: &mut Parts, (): &()) -> Result<Self, HttpError> {
-        let missing = || HttpError::internal("the request has no connection");
+    async fn from_request_parts(
+        parts: &mut Parts,
+        context: &RequestContext,
+    ) -> Result<Self, Infallible> {
         Ok(Self {
-            connection: parts.extensions.remove().ok_or_else(missing)?,
+            connection: Arc::clone(&context.connection),
             method: parts.method.clone(),
-            link_to: is_by_link(&parts.method, &parts.headers)
-                .then(|| RouteTable::DATA.label(parts.uri.path())),
+            link_to: is_by_link(&parts.method, &parts.headers).then_some(context.pattern),
         })
     }
 }

@@ -1,11 +1,13 @@
 //! The request header `Idempotency-Key`, which sets the id of a message, or the ids of NDJSON lines.
 
 use axum::extract::FromRequestParts;
+use axum::http::HeaderName;
 use axum::http::request::Parts;
 use bytes::Bytes;
 
 use crate::error::HttpError;
 
+const NAME: HeaderName = HeaderName::from_static("idempotency-key");
 /// The maximum length of the key of an NDJSON request. It leaves room in a message id for a colon and any line number.
 const PREFIX_BYTES_MAX: usize = 1000;
 const _: () = assert!(PREFIX_BYTES_MAX + ":18446744073709551615".len() <= broker::ID_BYTES_MAX);
@@ -31,7 +33,7 @@ impl<S: Send + Sync> FromRequestParts<S> for IdempotencyKey {
     type Rejection = HttpError;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, HttpError> {
-        let mut values = parts.headers.get_all("idempotency-key").iter();
+        let mut values = parts.headers.get_all(NAME).iter();
         let Some(first) = values.next() else {
             return Ok(Self(None));
         };
