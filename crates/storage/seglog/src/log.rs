@@ -16,7 +16,7 @@
 //! The journal is a ring of reusable files. [`Log::make_journal_step`] preallocates the next file before it is needed.
 //! A checkpoint *covers* a group if recovery no longer needs to replay that group.
 //!
-//! Lock order: `checkpointing`, `flushing`, `making`, `journal`, `queue`, `partitions`, one partition's
+//! Lock order: `checkpointing`, `flushing`, `making`, `journal`, `backlog`, `queue`, `partitions`, one partition's
 //! state, then `garbage` or one segment's state. The first four are held across disk I/O, so readers and `append` never take them.
 //!
 //! Start with the steps in `commit.rs`, `flush.rs` and `checkpoint.rs`. `recover.rs` is crash recovery; `group.rs` and

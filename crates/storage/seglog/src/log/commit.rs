@@ -161,14 +161,12 @@ impl Log {
             dones.extend(item.done);
         }
 
-        // Hold the backlog lock from here on. After `end_commit`, the in-place step may flush these batches and subtract
+        // Hold the backlog lock from here on. After `end_commits`, the in-place step may flush these batches and subtract
         // them from the backlog, which must not happen before they are added.
         let mut backlog = self.backlog.lock();
-        for partition in &appended {
-            partition.queued.end_commit();
-            if partition.queued.is_large(self.options.in_place_from_bytes) {
-                self.wakes.in_place.notify();
-            }
+        let ready_runs = self.queue.lock().end_commits(&appended);
+        for _ in 0..ready_runs {
+            self.wakes.in_place.notify();
         }
         let unflushed = backlog.push(CommittedGroup {
             sequence: written.sequence,

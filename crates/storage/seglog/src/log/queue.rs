@@ -92,13 +92,14 @@ impl Log {
             done: Some(done),
         });
         let is_large = target.queued.is_large(queue.run_bytes_min);
+        let is_ready = queue.has_ready_run(target);
         drop(queue);
 
-        // If the partition has a commit in progress, its end wakes the in-place step.
-        if !is_large {
-            self.wakes.commit.notify();
-        } else if !target.queued.is_committing() {
+        // A large run that is not ready waits for its partition's commit, whose end wakes the in-place step.
+        if is_ready {
             self.wakes.in_place.notify();
+        } else if !is_large {
+            self.wakes.commit.notify();
         }
         Ok(())
     }

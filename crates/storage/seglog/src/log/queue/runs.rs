@@ -4,7 +4,7 @@
 //! appends of the partition fail in order.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 use crate::AppendDone;
 
@@ -13,7 +13,8 @@ use super::super::segment::PendingExtension;
 use super::super::stored::StoredBatch;
 use super::{Change, Item, Queue};
 
-/// The total size of one partition's queued appends, and whether they can be written in place.
+/// The total size of one partition's queued appends, and whether they can be written in place. It is accessed only under
+/// the queue lock.
 #[derive(Default)]
 pub(in super::super) struct QueuedAppends {
     bytes: AtomicUsize,
@@ -36,32 +37,24 @@ pub(in super::super) struct LargeRun {
 impl QueuedAppends {
     /// Returns true if the in-place step is responsible for the run: the run has at least `bytes_min` bytes, and that
     /// step has not declined it.
-    pub(in super::super) fn is_large(&self, bytes_min: usize) -> bool {
-        self.bytes.load(SeqCst) >= bytes_min && !self.is_declined.load(SeqCst)
-    }
-
-    pub(super) fn is_committing(&self) -> bool {
-        self.is_committing.load(SeqCst)
-    }
-
-    pub(in super::super) fn end_commit(&self) {
-        self.is_committing.store(false, SeqCst);
+    pub(super) fn is_large(&self, bytes_min: usize) -> bool {
+        self.bytes.load(Relaxed) >= bytes_min && !self.is_declined.load(Relaxed)
     }
 
     pub(super) fn add(&self, bytes: usize) {
-        self.bytes.fetch_add(bytes, SeqCst);
+        self.bytes.fetch_add(bytes, Relaxed);
     }
 
     pub(super) fn begin_commit(&self, bytes: usize) {
-        self.bytes.fetch_sub(bytes, SeqCst);
-        self.is_committing.store(true, SeqCst);
-        self.is_declined.store(false, SeqCst);
+        self.bytes.fetch_sub(bytes, Relaxed);
+        self.is_committing.store(true, Relaxed);
+        self.is_declined.store(false, Relaxed);
     }
 
     pub(super) fn clear(&self) {
-        self.bytes.store(0, SeqCst);
-        self.is_committing.store(false, SeqCst);
-        self.is_declined.store(false, SeqCst);
+        self.bytes.store(0, Relaxed);
+        self.is_committing.store(false, Relaxed);
+        self.is_declined.store(false, Relaxed);
     }
 }
 
@@ -69,20 +62,14 @@ impl Queue {
     /// Returns the oldest large run of a partition without a commit in progress, and begins its commit. The run ends with
     /// the batch that brings its size to `bytes_max`.
     pub(in super::super) fn begin_run(&mut self, bytes_max: usize) -> Option<LargeRun> {
-        let is_ready =
-            |item: &&Item| self.is_in_run(item) && !item.partition.queued.is_committing();
-        let partition = Arc::clone(&self.items.iter().find(is_ready)?.partition);
-        partition.queued.is_committing.store(true, SeqCst);
+        let mut partitions = self.items.iter().map(|item| &item.partition);
+        let partition = Arc::clone(partitions.find(|it| self.has_ready_run(it))?);
+        partition.queued.is_committing.store(true, Relaxed);
 
-        // Search from the front again: the partition's previous commit may have ended after the search passed its first
-        // batch.
         let mut batches = Vec::new();
         let mut bytes = 0;
-        for item in self
-            .items
-            .iter()
-            .filter(|it| it.partition.id == partition.id)
-        {
+        let is_own = |item: &&Item| item.partition.id == partition.id;
+        for item in self.items.iter().filter(is_own) {
             if let Change::Append(stored) = &item.change {
                 batches.push(stored.clone());
                 bytes += item.frame_bytes();
@@ -116,7 +103,7 @@ impl Queue {
             partition, batches, ..
         } = run;
         let Some(extension) = extension else {
-            return partition.queued.is_declined.store(true, SeqCst);
+            return partition.queued.is_declined.store(true, Relaxed);
         };
         let is_own = |_: &Self, item: &Item| item.is_append() && item.partition.id == partition.id;
         let items = self.remove(batches.len(), is_own);
@@ -130,6 +117,25 @@ impl Queue {
                 dones.into_iter().for_each(|done| done(result.clone()));
             })),
         });
+    }
+
+    /// Ends the commits of these partitions, and returns the number of large runs that can now begin.
+    ///
+    /// A partition may be listed twice. The queue lock keeps its next run from beginning in between, which the second entry
+    /// would end while it is being written.
+    pub(in super::super) fn end_commits(&mut self, partitions: &[Arc<Partition>]) -> usize {
+        let mut ready = 0;
+        for partition in partitions {
+            let was_committing = partition.queued.is_committing.swap(false, Relaxed);
+            ready += usize::from(was_committing && self.has_ready_run(partition));
+        }
+        ready
+    }
+
+    /// Returns true if the partition has a large run, and no commit in progress.
+    pub(super) fn has_ready_run(&self, partition: &Partition) -> bool {
+        let queued = &partition.queued;
+        queued.is_large(self.run_bytes_min) && !queued.is_committing.load(Relaxed)
     }
 
     pub(super) fn is_in_run(&self, item: &Item) -> bool {

@@ -199,3 +199,39 @@ fn concurrent_steps_lose_and_reorder_nothing() {
         }
     }
 }
+
+#[test]
+fn runs_of_many_partitions_with_many_appends_in_flight_lose_and_reorder_nothing() {
+    let disk = SimDisk::new(1);
+    let store = LogStore::open(Arc::new(disk.another_process()), in_place_options(), None).unwrap();
+    let ids = [0, 1, 2, 3, 4, 5].map(partition);
+    store.create_partitions(&ids, settings(64 * 1024)).unwrap();
+    let nth = |base: u64| batch(base, if base % 4 == 3 { LARGE } else { 10 });
+
+    // Interleave the partitions, so that a group has several entries for each.
+    let (sender, acks) = std::sync::mpsc::channel();
+    let mut acked = [0; 6];
+    let mut await_ack = || {
+        let (index, base, result): (usize, u64, _) = acks.recv_timeout(TIMEOUT).unwrap();
+        assert_eq!((base, result), (acked[index], Ok(())));
+        acked[index] += 1;
+    };
+    for base in 0..400 {
+        for (index, id) in ids.into_iter().enumerate() {
+            let sender = sender.clone();
+            let done = Box::new(move |result| sender.send((index, base, result)).unwrap());
+            store.append(id, nth(base), done).unwrap();
+            if base >= 5 {
+                await_ack();
+            }
+        }
+    }
+    (0..5 * ids.len()).for_each(|_| await_ack());
+
+    let rig = Rig::on(disk.crash(CrashMode::LoseAll, 0));
+    for id in ids {
+        for base in 0..400 {
+            assert_eq!(rig.log.read(id, offset(base), 1).unwrap(), [nth(base)]);
+        }
+    }
+}
