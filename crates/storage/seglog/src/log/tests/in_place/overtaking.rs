@@ -57,7 +57,7 @@ fn concurrent_steps_never_take_runs_of_the_same_partition() {
         rig.queue(0, 2, LARGE).unwrap();
         assert!(rig.log.queue.lock().begin_run(usize::MAX).is_none());
     });
-    rig.commit();
+    while rig.commit() == StepOutcome::Worked {}
     assert_eq!(rig.acked(), [Ok(()), Ok(())]);
     assert!(!is_journaled(&rig, 1) && !is_journaled(&rig, 2));
     rig.crash(CrashMode::LoseAll).check_records(0..3, LARGE);
