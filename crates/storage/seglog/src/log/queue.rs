@@ -145,6 +145,8 @@ pub(super) struct Queue {
     /// is above zero.
     refusing: usize,
     stops: u64,
+    /// The number of times that the queued appends were rejected. A shutdown stops the queue without rejecting them.
+    rejections: u64,
 }
 
 /// Selects which queued changes to fail.
@@ -269,6 +271,7 @@ impl Queue {
     /// Removes the items to fail. New appends are rejected until [`Queue::refused`] is called.
     pub(super) fn begin_refusal(&mut self, refused: RejectScope) -> Vec<Item> {
         self.refusing += 1;
+        self.rejections += 1;
         let out = |item: &Item| refused == RejectScope::All || item.is_append();
         let (items, kept): (Vec<Item>, Vec<Item>) = self.items.drain(..).partition(out);
         self.items.extend(kept);

@@ -30,8 +30,8 @@ pub(in super::super) struct LargeRun {
     pub(in super::super) batches: Vec<StoredBatch>,
     /// True if the batches should stay in the page cache.
     pub(in super::super) expects_reads: bool,
-    /// The value of [`Queue::stops`] when the run began. A later stop has rejected its appends.
-    stops: u64,
+    /// The queue's count of rejections when the run began. A later rejection has failed the run's appends.
+    rejections: u64,
 }
 
 impl QueuedAppends {
@@ -79,11 +79,17 @@ impl Queue {
             }
         }
 
+        // The expectation also covers the batches that did not fit into this run.
+        let expects_reads = partition.take_expects_reads();
+        if expects_reads && bytes < partition.queued.bytes.load(Relaxed) {
+            partition.expect_reads();
+        }
+
         Some(LargeRun {
-            expects_reads: partition.take_expects_reads(),
+            expects_reads,
             partition,
             batches,
-            stops: self.stops,
+            rejections: self.rejections,
         })
     }
 
@@ -96,7 +102,7 @@ impl Queue {
         run: LargeRun,
         extension: Option<PendingExtension>,
     ) {
-        if run.stops != self.stops {
+        if run.rejections != self.rejections {
             return;
         }
         let LargeRun {

@@ -74,6 +74,15 @@ fn a_followers_run_stays_in_the_page_cache_only_after_a_read() {
 }
 
 #[test]
+fn the_rest_of_a_leaders_long_run_stays_in_the_page_cache() {
+    let rig = rig();
+    (1..3).for_each(|base| rig.queue(0, base, LARGE).unwrap());
+    let first = rig.log.queue.lock().begin_run(1).unwrap();
+    assert_eq!((first.batches.len(), first.expects_reads), (1, true));
+    assert!(first.partition.take_expects_reads());
+}
+
+#[test]
 fn a_followers_run_is_written_once_and_survives_a_power_failure() {
     let rig = rig();
     for base in 1..3 {

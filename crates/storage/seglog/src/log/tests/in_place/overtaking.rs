@@ -99,6 +99,19 @@ fn a_run_that_is_refused_while_it_is_written_never_appears() {
 }
 
 #[test]
+fn a_shutdown_completes_a_run_that_is_being_written() {
+    let rig = rig();
+    rig.queue(0, 1, LARGE).unwrap();
+    during_the_step(&rig, || {
+        rig.queue(0, 2, LARGE).unwrap();
+        rig.log.refuse_new();
+    });
+    rig.log.close();
+    assert_eq!(rig.acked(), [Ok(()), Ok(())]);
+    rig.crash(CrashMode::LoseAll).check_records(0..3, LARGE);
+}
+
+#[test]
 fn a_drop_and_a_shutdown_complete_the_queued_runs() {
     let ends: [fn(&Log); 2] = [Log::close, |log| {
         log.drop_partitions(&[partition(0)]).unwrap();
