@@ -12,6 +12,7 @@ use axum::response::{IntoResponse as _, Response};
 use files::text::decoded;
 use futures_util::future::BoxFuture;
 use http_api::{BrokerEntry, BrokerMap, read_json};
+use http_body_util::LengthLimitError;
 use listener::{ClosingService, TransportOptions};
 use model::limits::BROKER_MAP_BYTES_MAX;
 use serde::de::DeserializeOwned;
@@ -116,13 +117,21 @@ async fn lenient_json<T: DeserializeOwned>(headers: &HeaderMap, body: Body) -> R
         let why = "send 'content-type: application/json'".to_owned();
         return Err((StatusCode::UNSUPPORTED_MEDIA_TYPE, why));
     }
-    let bytes = to_bytes(body, BROKER_MAP_BYTES_MAX).await.map_err(|_| {
-        let why = format!("send a complete body of at most {BROKER_MAP_BYTES_MAX} bytes");
-        (StatusCode::PAYLOAD_TOO_LARGE, why)
-    })?;
+    let bytes = to_bytes(body, BROKER_MAP_BYTES_MAX)
+        .await
+        .map_err(unreadable)?;
     let text = decoded(&bytes).map_err(|error| error.to_string());
     text.and_then(|text| read_json(text.as_bytes()))
         .map_err(|why| (StatusCode::BAD_REQUEST, why))
+}
+
+fn unreadable(error: axum::Error) -> Refusal {
+    if error.into_inner().is::<LengthLimitError>() {
+        let why = format!("a body has at most {BROKER_MAP_BYTES_MAX} bytes");
+        (StatusCode::PAYLOAD_TOO_LARGE, why)
+    } else {
+        (StatusCode::BAD_REQUEST, "the body is incomplete".to_owned())
+    }
 }
 
 fn method_not_allowed(allowed: &'static str) -> Response {
