@@ -41,6 +41,8 @@ pub(super) fn import(hark: &Path, dir: &Path, address: SocketAddr) -> Result<()>
         command
     };
     run(command().args(["user", "add", "root", "--admin", "--no-password"]))?;
+    // Mosquitto allows all names unless it has an ACL file, while Hark refuses a user without any right.
+    run(command().args(["acl", "allow", "*", "all", "--mqtt", "#"]))?;
     let passwords = write_passwords(dir)?;
     run(command()
         .args(["mqtt", "import", "--passwords"])
