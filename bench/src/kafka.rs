@@ -1,8 +1,8 @@
 //! Runs the workloads of the Kafka protocol, with the same client for Hark and for Apache Kafka.
 //!
 //! A JVM is slow until it has compiled its hot paths. Each cluster is therefore started once and warmed up, and then
-//! serves all runs, each on a new topic that its rounds share. Hark and Kafka never run at the same time. The builds of Hark
-//! have a cluster each, and all but one are idle.
+//! serves all runs, each on a new topic that its rounds share. Kafka and each build of Hark have a cluster, and take turns
+//! within each round, because a shared machine's speed can halve within minutes. All clusters but one are idle.
 
 mod apache;
 mod cluster;
@@ -24,7 +24,7 @@ use anyhow::{Context as _, Result};
 use hark_beside::in_turn;
 
 use self::cluster::Cluster;
-use crate::builds::Build;
+use self::topic::Topic;
 use crate::figure;
 use crate::plan::Plan;
 use crate::programs::Programs;
@@ -50,19 +50,25 @@ pub(crate) async fn compare(
     report: &mut Report,
 ) {
     for runs in runs.chunk_by(|a, b| a.nodes == b.nodes) {
-        let (hark, kafka): (Vec<Run>, Vec<Run>) = runs.iter().partition(|run| run.kind.is_hark());
-        for (kind, runs) in [(Kind::HarkKafka, hark), (Kind::Kafka, kafka)] {
-            let servers = |run: &Run| Run::servers(kind, run.nodes).with_build(run.build);
-            let mut clusters = Vec::new();
-            for servers in BTreeSet::from_iter(runs.iter().map(servers)) {
-                match start(&servers, programs, dir, plan, report).await {
-                    Ok(cluster) => clusters.push(cluster),
-                    Err(error) => report.add(&servers, Err(error)),
-                }
+        let mut clusters = Vec::new();
+        for servers in BTreeSet::from_iter(runs.iter().map(servers_of)) {
+            match start(&servers, programs, dir, plan, report).await {
+                Ok(cluster) => clusters.push(cluster),
+                Err(error) => report.add(&servers, Err(error)),
             }
-            measure_all(clusters, &runs, programs, plan, report).await;
         }
+        measure_all(clusters, runs, programs, plan, report).await;
     }
+}
+
+/// Returns the run that identifies the cluster of `run`. Kafka's cluster also has the topics of the synced Kafka.
+fn servers_of(run: &Run) -> Run {
+    let kind = if run.kind.is_hark() {
+        Kind::HarkKafka
+    } else {
+        Kind::Kafka
+    };
+    Run::servers(kind, run.nodes).with_build(run.build)
 }
 
 /// Starts a cluster and warms it up.
@@ -82,7 +88,7 @@ async fn start(
     Ok(cluster)
 }
 
-/// Measures the runs on the cluster of each build. Stops a cluster that cannot create or delete a topic.
+/// Measures the runs on their clusters. Stops a cluster that cannot create or delete a topic.
 async fn measure_all(
     mut clusters: Vec<Cluster>,
     runs: &[Run],
@@ -90,52 +96,63 @@ async fn measure_all(
     plan: &Plan,
     report: &mut Report,
 ) {
-    let main = Vec::from_iter(runs.iter().copied().filter(|run| run.build == Build::Main));
-    for writing in writing_runs(&main) {
+    for writing in writing_runs(runs).chunk_by(is_same_workload) {
         let mut topics = Vec::new();
         for cluster in &mut clusters {
-            let run = writing.with_build(cluster.servers.build);
-            match cluster.create_topic(&run).await {
-                Ok(topic) => topics.push((&*cluster, topic)),
+            match create_topics(cluster, writing).await {
+                Ok(created) => topics.push((&*cluster, created)),
                 Err(error) => report.add(&cluster.servers, Err(error)),
             }
         }
         rounds::measure(&topics, runs, programs, plan, report).await;
-        for (cluster, topic) in topics {
-            if let Err(error) = cluster.delete_topic(&topic).await {
+        for (cluster, topics) in topics {
+            if let Err(error) = cluster.delete_topics(&topics).await {
                 report.add(&cluster.servers, Err(error));
             }
         }
         clusters.retain(|cluster| !report.failures.contains(&cluster.servers));
     }
+
     for cluster in &clusters {
         let peak = cluster.meter().peak_memory();
         report.add(&cluster.servers, peak.map(|it| vec![it]));
     }
+
     // Crashes come last, because a restarted JVM is cold.
-    for run in main.iter().filter(|run| run.load == Load::Crash) {
-        for round in 0..plan.rounds {
-            for cluster in in_turn(round, &mut clusters) {
-                let run = run.with_build(cluster.servers.build);
-                report.add(&run, crash::run(cluster, &run, plan.length).await);
+    let crashes = Vec::from_iter(runs.iter().filter(|run| run.load == Load::Crash));
+    for round in 0..plan.rounds {
+        for run in in_turn(round, &crashes) {
+            if let Some(cluster) = clusters.iter_mut().find(|it| it.servers == servers_of(run)) {
+                report.add(run, crash::run(cluster, run, plan.length).await);
             }
         }
     }
 }
 
-/// Returns the runs that need a topic of their own, except crashes. Consumers read the topic of a `produce` run.
-fn writing_runs(runs: &[Run]) -> Vec<Run> {
-    let mut writing = Vec::new();
+/// Creates a topic for each of `runs` that uses this cluster.
+async fn create_topics(cluster: &mut Cluster, runs: &[Run]) -> Result<Vec<Topic>> {
+    let mut topics = Vec::new();
     for run in runs {
-        let run = match run.load {
-            Load::Crash => continue,
-            Load::Delivery | Load::Transactions | Load::Share => *run,
-            _ => run.with_load(Load::Produce),
-        };
-        if !writing.contains(&run) {
-            writing.push(run);
+        if servers_of(run) == cluster.servers {
+            topics.push(cluster.create_topic(run).await?);
         }
     }
+    Ok(topics)
+}
+
+fn is_same_workload(a: &Run, b: &Run) -> bool {
+    a.with_kind(b.kind).is_paired_with(b)
+}
+
+/// Returns the runs that need a topic of their own, except crashes, with those of one workload next to each other. Consumers
+/// read the topic of a `produce` run.
+fn writing_runs(runs: &[Run]) -> Vec<Run> {
+    let writing = runs.iter().filter_map(|run| match run.load {
+        Load::Crash => None,
+        Load::Delivery | Load::Transactions | Load::Share => Some(*run),
+        _ => Some(run.with_load(Load::Produce)),
+    });
+    let mut writing = Vec::from_iter(BTreeSet::from_iter(writing));
     // Servers delete a large topic in the background, which would add to the latencies measured after it.
     writing.sort_by_key(|run| run.load != Load::Delivery);
     writing
@@ -181,7 +198,7 @@ async fn warm_up(cluster: &mut Cluster, servers: &Run, limit: Duration) -> Resul
             }
             let figures = rounds::write(&topic, WARM_UP_STEP * weight).await?;
             note(&format!("warm-up: {run}: {}", figure::list(&figures)));
-            cluster.delete_topic(&topic).await?;
+            cluster.delete_topics(&[topic]).await?;
         }
         let compiler = meter.compiler_time().saturating_sub(compiler);
         if compiler.div_duration_f64(meter.cpu_time()?.since(cpu).servers) < WARM_COMPILER_SHARE {
@@ -192,7 +209,7 @@ async fn warm_up(cluster: &mut Cluster, servers: &Run, limit: Duration) -> Resul
 
 #[cfg(test)]
 mod tests {
-    use super::{Kind, Load, Run, writing_runs};
+    use super::{Kind, Load, Run, is_same_workload, writing_runs};
 
     #[test]
     fn delivery_runs_first_and_both_consumer_loads_read_one_produced_topic() {
@@ -207,5 +224,15 @@ mod tests {
             writing_runs(&runs.map(run)),
             [Load::Delivery, Load::Produce].map(run)
         );
+    }
+
+    #[test]
+    fn all_systems_take_turns_in_each_workload() {
+        let kinds = [Kind::HarkKafka, Kind::Kafka, Kind::KafkaSynced];
+        let loads = [Load::Produce, Load::ConsumeNew, Load::Delivery];
+        let runs = kinds.map(|kind| loads.map(|load| Run::servers(kind, 3).with_load(load)));
+        let writing = writing_runs(runs.as_flattened());
+        let systems = Vec::from_iter(writing.chunk_by(is_same_workload).map(<[Run]>::len));
+        assert_eq!(systems, [3, 3]);
     }
 }

@@ -144,10 +144,14 @@ impl Cluster {
         })
     }
 
-    /// Deletes a topic, and waits until its files are gone.
-    pub(super) async fn delete_topic(&self, topic: &Topic) -> Result<()> {
+    /// Deletes all of the cluster's topics, and waits until their files are gone.
+    pub(super) async fn delete_topics(&self, topics: &[Topic]) -> Result<()> {
+        if topics.is_empty() {
+            return Ok(());
+        }
+        let names = Vec::from_iter(topics.iter().map(|topic| topic.name.as_str()));
         let admin = self.admin()?;
-        let results = admin.delete_topics(&[&topic.name], &options()).await?;
+        let results = admin.delete_topics(&names, &options()).await?;
         ensure!(
             results.iter().all(Result::is_ok),
             "delete a topic: {results:?}"
@@ -158,9 +162,9 @@ impl Cluster {
             let files = disk::files(self.dir());
             let left = files
                 .iter()
-                .find(|file| file.to_string_lossy().contains(&topic.name));
+                .find(|file| names.iter().any(|it| file.to_string_lossy().contains(it)));
             ensure!(left.is_none(), "{left:?} is left");
-            let bytes = disk::allocated_bytes(&files) / u64::from(topic.run.nodes);
+            let bytes = disk::allocated_bytes(&files) / u64::from(self.servers.nodes);
             ensure!(
                 bytes <= EMPTY_NODE_BYTES_MAX,
                 "{bytes} bytes per node are left"
@@ -238,7 +242,7 @@ impl Cluster {
         let took = topic.spawn(acknowledged).await?;
         self.settle().await?;
         let resident = self.meter().resident_bytes()?;
-        self.delete_topic(&topic).await?;
+        self.delete_topics(&[topic]).await?;
         Ok(vec![
             (Metric::Start, took.as_secs_f64()),
             (Metric::IdleMemory, resident as f64 / 1e6),

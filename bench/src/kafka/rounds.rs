@@ -1,4 +1,4 @@
-//! Measures the rounds of one topic, on the cluster of each build in turn.
+//! Measures the rounds of one workload, on the topic of each system and build in turn.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use crate::programs::Programs;
 use crate::report::Report;
 use crate::run::{Kind, Load, Run};
 
-/// The topic on the cluster of one build.
+/// The topic of one system or build.
 struct Target<'a> {
     cluster: &'a Cluster,
     topic: &'a Topic,
@@ -29,19 +29,21 @@ enum Phase {
     Write,
 }
 
-/// Measures those of `runs` that use the topics. A build that fails gets no further rounds.
+/// Measures those of `runs` that use the topics. A system that fails gets no further rounds.
 pub(super) async fn measure(
-    topics: &[(&Cluster, Topic)],
+    topics: &[(&Cluster, Vec<Topic>)],
     runs: &[Run],
     programs: &Programs,
     plan: &Plan,
     report: &mut Report,
 ) {
     let mut targets = Vec::new();
-    for (cluster, topic) in topics {
-        match Target::prepare(cluster, topic, programs, plan).await {
-            Ok(target) => targets.push(target),
-            Err(error) => report.add(&topic.run, Err(error)),
+    for (cluster, topics) in topics {
+        for topic in topics {
+            match Target::prepare(cluster, topic, programs, plan).await {
+                Ok(target) => targets.push(target),
+                Err(error) => report.add(&topic.run, Err(error)),
+            }
         }
     }
     // Consumers come first, while the partitions have equal lengths.
@@ -103,7 +105,7 @@ impl<'a> Target<'a> {
         })
     }
 
-    /// Measures one round. Ends with an idle cluster, which does not disturb the next round of any build.
+    /// Measures one round. Ends with an idle cluster, which does not disturb any later round.
     async fn round(
         &mut self,
         phase: Phase,
