@@ -8,9 +8,9 @@ use traffic::bench::in_process::{Load, Rates, produce};
 use super::scratch::ScratchDirectory;
 use super::{Session, at_least_one, local, nonzero_size};
 
-/// The number of bytes to write before the measurement. They grow the journal to its full size, so that the result is
-/// the steady-state rate.
-const WARM_UP_BYTES: u64 = 1 << 30;
+/// The most bytes to write before the measurement. They grow the journal to its full size, so that the result is the
+/// steady-state rate. A smaller measurement gets a warm-up of its own size.
+const WARM_UP_BYTES_MAX: u64 = 1 << 30;
 
 #[derive(Debug, Clone, Args)]
 pub(super) struct PartitionsArgs {
@@ -82,7 +82,8 @@ async fn write_to(session: &Session, args: &PartitionsArgs, partitions: u32) -> 
     // Dropping the broker releases the lock on the data directory, so that it can be opened again.
     drop(broker);
     let broker = serve::standalone_broker(scratch.path()).await?;
-    produce(&broker, load(WARM_UP_BYTES.div_ceil(size)), "warm up").await?;
+    let warm_up = load(args.bytes.0.min(WARM_UP_BYTES_MAX).div_ceil(size));
+    produce(&broker, warm_up, "warm up").await?;
     let measured = load(args.bytes.0.div_ceil(size));
     let rates = produce(&broker, measured, &format!("to {partitions}")).await?;
     broker.close().await;
