@@ -39,6 +39,7 @@ def uvicorn_loses_nothing(scene: Scene) -> None:
     topic, address = scene.topic(), free_address()
     server = start(scene, topic, [sys.executable, "-m", "uvicorn", "--port", address.partition(":")[2], "asgi:application"])
     send_numbers(address, 12)
+    scene.cluster.wait_for_members(topic, 1, 1)
 
     server.process.send_signal(signal.SIGTERM)
     server.ends(-signal.SIGTERM)

@@ -9,12 +9,13 @@ use model::TopicName;
 use crate::convert::assignment;
 use crate::door::Door;
 use crate::error::HttpError;
-use crate::input::{Json, NoQuery, topic_name};
+use crate::input::{Json, NoQuery, Reader, topic_name};
 use crate::reply::{self, Reply};
 use crate::subscriptions;
 
 pub(crate) async fn subscribe(
     door: Door,
+    reader: Reader,
     _: NoQuery,
     Json(request, _memory): Json<SubscribeRequest>,
 ) -> Reply {
@@ -35,6 +36,7 @@ pub(crate) async fn subscribe(
         TopicSelection::One(topic) => client.group_subscribe(subscribe(vec![topic])),
         TopicSelection::Several(set) => client.group_subscribe_topics(subscribe(Vec::new()), set),
     };
+    let joined = reader.connection.unless_abandoned(joined);
     let given = door.unless_closing(joined).await??;
     reply::ok(&AssignmentAnswer {
         group,

@@ -319,7 +319,9 @@ async fn wait_in_group(
     let member = Some((poll.group.as_str(), poll.consumer.as_str()));
     let read = ReaderTopics::One(&topic, None);
     let _memory = door.reserve_reader(read, member).await?;
+    // A consumer that stops abandons its poll and unsubscribes. That poll must not join the group again.
     let answered = door.client().group_poll(poll, options);
+    let answered = Box::pin(reader.connection.unless_abandoned(answered));
     reader.connection.allow_parking();
     let answered = door.wait_for_records(answered).await??;
     respond(door, topic, answered.polled, Some(&answered.assignment))

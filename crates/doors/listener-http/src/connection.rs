@@ -4,6 +4,7 @@ use std::ops::Deref;
 use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 
 use tokio::sync::Notify;
+use tokio::task::yield_now;
 
 /// An HTTP connection. It counts against the connection limit until its last reference is dropped.
 #[derive(Debug)]
@@ -67,6 +68,21 @@ impl Connection {
     /// its request is dropped.
     pub async fn still_reading(&self) {
         self.still_reading.notified().await;
+    }
+
+    /// Runs `work`, but suspends it while a half-closed client is probed. So work that a client has abandoned cannot take effect
+    /// after that client's next request.
+    pub async fn unless_abandoned<T>(&self, mut work: impl Future<Output = T> + Unpin) -> T {
+        // The socket looks for the end of the input only while the request is pending.
+        yield_now().await;
+        tokio::select! {
+            biased;
+            () = self.half_closed() => {}
+            output = &mut work => return output,
+        }
+
+        self.still_reading().await;
+        work.await
     }
 
     /// Marks the current request as a long poll. An HTTP/1 connection may then be parked: it frees hyper's buffers

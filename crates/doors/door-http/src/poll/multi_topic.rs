@@ -41,7 +41,8 @@ pub(super) async fn poll(
         if reader.is_head() {
             return head(door, &poll.topics, "application/json").await;
         }
-        client.group_poll_topics(poll)
+        let polled = client.group_poll_topics(poll);
+        Box::pin(reader.connection.unless_abandoned(polled))
     } else {
         let keyed = query.take_keyed()?;
         let poll = plain_poll(door, topics, query)?;

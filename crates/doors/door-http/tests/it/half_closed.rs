@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::Instant;
@@ -17,6 +17,20 @@ async fn send_and_half_close(node: &Node, line: &str, rest: &str) -> TcpStream {
     stream.write_all(request.as_bytes()).await.unwrap();
     stream.shutdown().await.unwrap();
     stream
+}
+
+async fn send_and_disconnect(node: &Node, line: &str, body: &Value) {
+    // Corking sends the request and the end of the connection in one segment, as a paused node finds them.
+    let mut stream = std::net::TcpStream::connect(node.address).unwrap();
+    socket2::SockRef::from(&stream).set_tcp_cork(true).unwrap();
+    let body = body.to_string();
+    let length = body.len();
+    let request = format!("{line}\r\nhost: localhost\r\ncontent-length: {length}\r\n\r\n{body}");
+    std::io::Write::write_all(&mut stream, request.as_bytes()).unwrap();
+    drop(stream);
+
+    // Long enough for the node to probe the client, and to serve it if it does not notice the reset.
+    tokio::time::sleep(Duration::from_secs(1)).await;
 }
 
 async fn read_until(stream: &mut TcpStream, wanted: &str) -> String {
@@ -119,20 +133,29 @@ async fn a_closed_connection_gets_no_lease() {
         node.publish("t", "job").await;
         let mut body = take.clone();
         body["timeout_ms"] = timeout_ms.into();
-        let body = body.to_string();
-
-        // Corking sends the request and the end of the connection in one segment, as a paused node finds them.
-        let mut stream = std::net::TcpStream::connect(node.address).unwrap();
-        socket2::SockRef::from(&stream).set_tcp_cork(true).unwrap();
-        let head = format!("POST /take HTTP/{version}\r\nhost: localhost\r\n");
-        let request = format!("{head}content-length: {}\r\n\r\n{body}", body.len());
-        std::io::Write::write_all(&mut stream, request.as_bytes()).unwrap();
-        drop(stream);
-        // Long enough for the node to probe the client, and to serve it if it does not notice the reset.
-        tokio::time::sleep(Duration::from_secs(1)).await;
+        send_and_disconnect(&node, &format!("POST /take HTTP/{version}"), &body).await;
 
         let taken = node.post_ok("/take", take.clone()).await;
         assert_eq!(taken["records"][0]["attempt"], 1, "{version} {timeout_ms}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_closed_connection_joins_no_group() {
+    let node = node().await;
+    node.publish("t", "first").await;
+    let member = |topic, consumer| json!({"topic": topic, "group": "g", "consumer": consumer});
+    node.post_ok("/subscribe", member("t", "stays")).await;
+
+    for (path, topic) in [("/poll", "t"), ("/poll", "t*"), ("/subscribe", "t")] {
+        let line = format!("POST {path} HTTP/1.1");
+        send_and_disconnect(&node, &line, &member(topic, "gone")).await;
+
+        let group = node.get_ok("/admin/groups/g").await.to_string();
+        assert!(
+            group.contains("stays") && !group.contains("gone"),
+            "{path} {topic}: {group}"
+        );
     }
 }
 
