@@ -70,8 +70,8 @@ impl Connection {
         self.still_reading.notified().await;
     }
 
-    /// Runs `work`, but suspends it while a half-closed client is probed. So work that a client has abandoned cannot take effect
-    /// after that client's next request.
+    /// Runs `work`, but suspends it while a half-closed client is probed. If the client has gone, `work` never resumes.
+    /// Calls that it has already sent to other nodes still take effect.
     pub async fn unless_abandoned<T>(&self, mut work: impl Future<Output = T> + Unpin) -> T {
         // The socket looks for the end of the input only while the request is pending.
         yield_now().await;
