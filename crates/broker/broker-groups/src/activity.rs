@@ -117,6 +117,8 @@ impl Groups {
         mut poll: GroupPollRequest,
         mut options: MemberOptions,
     ) -> Result<GroupPollResponse, GroupError> {
+        let order = self.requests.next();
+
         // A cursor has nothing to commit if its topic did not exist yet, or has been deleted.
         if let Some(done) = &poll.done
             && (done.awaits_topic()
@@ -161,7 +163,10 @@ impl Groups {
         });
 
         let request = GroupRequest::PollWith(poll, options);
-        let polled = self.call_group(request).await.and_then(|it| it.polled());
+        let polled = self
+            .call_in_order(request, order)
+            .await
+            .and_then(|it| it.polled());
         let polled = polled.inspect_err(|_| {
             self.visits.update(&group, &consumer, false, |activity| {
                 // Undo the recorded commit, with two exceptions. Keep it if the consumer is leaving, because its

@@ -123,7 +123,7 @@ impl Groups {
                 .commit_outside(coordinator, &commit.group, positions)
                 .await;
         };
-        let slot = coordinator.known_slot(&commit.group, consumer)?;
+        let slot = coordinator.known_slot(&commit.group, consumer, None)?;
         self.commit_explicitly(coordinator, &slot, positions, &commit.cursor)
             .await
     }

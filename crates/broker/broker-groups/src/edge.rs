@@ -20,9 +20,9 @@ type Verdict = Result<(), EdgeRefusal>;
 
 pub(crate) fn check(edge: EdgeRights<'_>, request: &Request) -> Verdict {
     match request {
-        Request::Group { request, .. } | Request::GroupFor { request, .. } => {
-            check_group(edge, request)
-        }
+        Request::Group { request, .. }
+        | Request::GroupFor { request, .. }
+        | Request::OrderedGroup { request, .. } => check_group(edge, request),
         Request::Groups { .. }
         | Request::Activity { .. }
         | Request::Survey(

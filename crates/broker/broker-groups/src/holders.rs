@@ -46,7 +46,7 @@ impl Groups {
                 let group = leave.group.clone();
                 let now = self.node.now();
                 for consumer in leave.members.iter().filter_map(|it| it.instance.as_ref()) {
-                    coordinator.retire(&coordinator.slots.known(&group, consumer, now));
+                    coordinator.retire(&coordinator.slots.known(&group, consumer, None, now));
                 }
                 coordinator.call_now(Request::Leave(leave));
                 coordinator.slots.notify(&group);

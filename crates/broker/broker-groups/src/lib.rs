@@ -56,6 +56,7 @@ mod member_commit;
 pub mod message;
 mod missing_topic;
 mod multi_topic;
+mod order;
 mod poll;
 mod progress;
 mod queues;
@@ -92,6 +93,8 @@ use self::coordinator::Coordinator;
 use self::fallback::FALLBACK_PARTITION;
 pub use self::index::GroupIndex;
 pub(crate) use self::member::check_name;
+use self::order::RequestCounter;
+pub use self::order::RequestOrder;
 pub(crate) use self::progress::Progress;
 use self::progress::ProgressExchange;
 pub use self::progress::reread_progress;
@@ -118,6 +121,7 @@ pub struct Groups {
     progress: Arc<Progress>,
     exchange: Arc<ProgressExchange>,
     queues: Arc<QueueService>,
+    requests: RequestCounter,
     pub visits: ConsumerActivity,
 }
 
@@ -158,6 +162,7 @@ impl Groups {
             }),
             exchange,
             progress,
+            requests: RequestCounter::new(node.id(), node.time()),
             visits: ConsumerActivity::new(node.budget.groups.capacity()),
             node,
             remote,

@@ -21,6 +21,7 @@ use tokio::time::{Instant, timeout_at};
 use super::Groups;
 use super::coordinator::Coordinator;
 use super::error::stopping;
+use super::order::RequestOrder;
 use super::slot::{ConsumerSlot, Membership};
 use crate::message::GroupResponse;
 use crate::message::multi_topic::Patterns;
@@ -36,15 +37,17 @@ const JOIN_WAIT_MIN: Duration = Duration::from_millis(500);
 type Subscription<'a> = &'a (dyn Fn() -> SortedSet<TopicName> + Sync);
 
 impl Coordinator {
-    /// Validates the names, and returns the consumer's slot, or a temporary one if the consumer is unknown.
+    /// Validates the names, and returns the consumer's slot, or a temporary one if the consumer is unknown. A request
+    /// that may join passes its `order`.
     pub(super) fn known_slot(
         &self,
         group: &str,
         consumer: &str,
+        order: Option<RequestOrder>,
     ) -> Result<Arc<ConsumerSlot>, GroupError> {
         let group = name::<GroupName>(group)?;
         let consumer = name::<InstanceId>(consumer)?;
-        Ok(self.slots.known(&group, &consumer, self.node.now()))
+        Ok(self.slots.known(&group, &consumer, order, self.node.now()))
     }
 
     /// Returns the consumer's stored slot, and creates it if necessary. `known` is the slot that the request began
@@ -148,11 +151,20 @@ impl Coordinator {
         }
     }
 
-    pub(crate) async fn unsubscribe(&self, group: &str, consumer: &str) -> Result<(), GroupError> {
-        let slot = &self.known_slot(group, consumer)?;
-        // Mark the slot as left first, so that requests in progress cannot rejoin, and later requests join as a new
-        // member.
+    pub(crate) async fn unsubscribe(
+        &self,
+        group: &str,
+        consumer: &str,
+        order: Option<RequestOrder>,
+    ) -> Result<(), GroupError> {
+        // Record the leave first, so that earlier requests cannot rejoin. Later ones join as a new member.
+        if let Some(order) = order {
+            self.slots
+                .note_leave(&name(group)?, &name(consumer)?, order);
+        }
+        let slot = &self.known_slot(group, consumer, None)?;
         self.retire(slot);
+
         let answer = self.call(leave_request(slot)).await.ok_or_else(stopping)?;
         slot.changed.notify_waiters();
         match answer {
@@ -217,9 +229,10 @@ impl Groups {
         coordinator: &Arc<Coordinator>,
         subscribe: GroupJoinRequest,
         patterns: Option<&Patterns>,
+        order: Option<RequestOrder>,
     ) -> Result<GroupResponse, GroupError> {
         check_session_timeout(subscribe.session_timeout)?;
-        let known = coordinator.known_slot(&subscribe.group, &subscribe.consumer)?;
+        let known = coordinator.known_slot(&subscribe.group, &subscribe.consumer, order)?;
         let slot = coordinator.stored_slot(&known)?;
         coordinator
             .slots

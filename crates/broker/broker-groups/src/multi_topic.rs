@@ -39,6 +39,7 @@ impl Groups {
         may_read: ReadAuthorizer<'_>,
     ) -> Result<MultiPollResponse, GroupError> {
         let patterns = patterns.filter(|_| !poll.never_commits && self.may_send_patterns());
+        let order = self.requests.next();
         let begun = self.node.time();
         let until = deadline(poll.wait);
         let mut request = Box::pin(self.first_request(&poll, may_read)).await?;
@@ -50,10 +51,11 @@ impl Groups {
             request.wait = until.saturating_duration_since(Instant::now());
 
             let attempt = Box::new(request.clone());
-            let call = self.call_group(match patterns.clone() {
+            let attempt = match patterns.clone() {
                 Some(patterns) => GroupRequest::PollPatterns(attempt, Box::new(patterns)),
                 None => GroupRequest::PollTopics(attempt),
-            });
+            };
+            let call = self.call_in_order(attempt, order);
             let answer = tokio::select! {
                 biased;
                 answer = call => answer?.topics_polled()?,
@@ -148,7 +150,7 @@ impl Groups {
                 .commit_outside(coordinator, &commit.group, positions)
                 .await;
         };
-        let slot = coordinator.known_slot(&commit.group, consumer)?;
+        let slot = coordinator.known_slot(&commit.group, consumer, None)?;
         // Avoid a write for topics whose positions have not moved.
         let partitions = positions.iter().map(|(id, _)| *id).collect();
         let known = coordinator.commits(&slot.group, Some(partitions));

@@ -33,6 +33,7 @@ use super::Groups;
 use super::commit::positions_of;
 use super::coordinator::Coordinator;
 use super::member::check_session_timeout;
+use super::order::RequestOrder;
 use super::slot::ConsumerSlot;
 use crate::message::GroupResponse;
 use crate::message::multi_topic::{Patterns, TopicsPage, TopicsPollRequest, TopicsPollResponse};
@@ -89,6 +90,7 @@ impl Groups {
         coordinator: &Arc<Coordinator>,
         request: &mut GroupPollRequest,
         options: &mut MemberOptions,
+        order: Option<RequestOrder>,
         memory: &mut ResponseMemory,
     ) -> Result<GroupPollResponse, GroupError> {
         let until = deadline(request.wait);
@@ -97,7 +99,8 @@ impl Groups {
             let topic = self.topics.by_name(&request.topic);
             let is_gone = || topic.as_ref().is_none_or(|topic| topic.is_deleted());
             let answer = {
-                let answer = pin!(self.poll_topic(coordinator, request, options, until, memory));
+                let answer =
+                    pin!(self.poll_topic(coordinator, request, options, order, until, memory));
                 let group = request.group.as_str();
                 let consumer = request.consumer.as_str();
                 coordinator
@@ -149,9 +152,10 @@ impl Groups {
         coordinator: &Arc<Coordinator>,
         request: &TopicsPollRequest,
         patterns: Option<&Patterns>,
+        order: Option<RequestOrder>,
         memory: &mut ResponseMemory,
     ) -> Result<GroupResponse, GroupError> {
-        let answer = pin!(self.poll_topics(coordinator, request, patterns, memory));
+        let answer = pin!(self.poll_topics(coordinator, request, patterns, order, memory));
         let answer = match request.names.first() {
             Some(name) => {
                 coordinator
@@ -175,11 +179,16 @@ impl Groups {
         coordinator: &Arc<Coordinator>,
         request: &GroupPollRequest,
         options: &MemberOptions,
+        order: Option<RequestOrder>,
         deadline: Instant,
         memory: &mut ResponseMemory,
     ) -> Result<(GroupPollResponse, bool), GroupError> {
-        let (slot, session) =
-            coordinator.begin_poll(&request.group, &request.consumer, request.session_timeout)?;
+        let (slot, session) = coordinator.begin_poll(
+            &request.group,
+            &request.consumer,
+            order,
+            request.session_timeout,
+        )?;
         let prepared = self.prepare_poll(coordinator, &slot, request, session, deadline);
         if let Some(nothing) = Box::pin(prepared).await? {
             return Ok((nothing, false));
@@ -287,11 +296,16 @@ impl Groups {
         coordinator: &Arc<Coordinator>,
         request: &TopicsPollRequest,
         patterns: Option<&Patterns>,
+        order: Option<RequestOrder>,
         memory: &mut ResponseMemory,
     ) -> Result<TopicsPollResponse, GroupError> {
         let deadline = deadline(request.wait);
-        let (initial_slot, session) =
-            coordinator.begin_poll(&request.group, &request.consumer, request.session_timeout)?;
+        let (initial_slot, session) = coordinator.begin_poll(
+            &request.group,
+            &request.consumer,
+            order,
+            request.session_timeout,
+        )?;
 
         let done = self.positions_in(&request.done).await?;
         // A cursor without positions commits nothing, but still shows that the member is working.
@@ -368,10 +382,11 @@ impl Coordinator {
         &self,
         group: &str,
         consumer: &str,
+        order: Option<RequestOrder>,
         requested: Duration,
     ) -> Result<(Arc<ConsumerSlot>, Duration), GroupError> {
         check_session_timeout(requested)?;
-        let slot = self.known_slot(group, consumer)?;
+        let slot = self.known_slot(group, consumer, order)?;
         let session = self.with_deliveries(&slot, |it, now| {
             it.begin_poll(now, &slot.consumer, requested)
         });

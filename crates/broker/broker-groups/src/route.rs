@@ -10,6 +10,7 @@ use broker_api::environment::ProposeError;
 use broker_api::error::{FetchError, GroupError, Outage};
 use broker_coordinator::{CoordinatorLocation, FailoverDeadline};
 use broker_partitions::node::budget::ResponseMemory;
+use broker_remote::version::VERSION_OF_REQUEST_ORDER;
 use broker_remote::{PartitionEpoch, RpcError, no_leader, unexpected_response};
 use futures_util::future::BoxFuture;
 use model::{LeaderEpoch, NodeId, PartitionIndex};
@@ -18,6 +19,7 @@ use tokio::time::{Instant, timeout};
 
 use super::coordinator::Coordinator;
 use super::error::is_failover;
+use super::order::RequestOrder;
 use super::{FALLBACK_PARTITION, GROUPS, Groups, legacy_log};
 use crate::message::{GroupRequest, GroupResponse, wrong_response};
 use crate::rpc::{Request, Response};
@@ -35,7 +37,16 @@ impl Groups {
     /// requests are idempotent; [`GroupRequest::may_be_retried`] has the exception.
     pub fn call_group(
         &self,
+        request: GroupRequest,
+    ) -> BoxFuture<'_, Result<GroupResponse, GroupError>> {
+        self.call_in_order(request, self.requests.next())
+    }
+
+    /// Like [`Self::call_group`], for a request that this node numbered when it received it.
+    pub(crate) fn call_in_order(
+        &self,
         mut request: GroupRequest,
+        order: RequestOrder,
     ) -> BoxFuture<'_, Result<GroupResponse, GroupError>> {
         Box::pin(async move {
             self.check_not_blocked(&request)?;
@@ -47,7 +58,7 @@ impl Groups {
                 let started = Instant::now();
                 let answer = tokio::select! {
                     biased;
-                    answer = Box::pin(self.call_group_once(&request)) => answer,
+                    answer = Box::pin(self.call_group_once(&request, order)) => answer,
                     // Switch to the fallback coordinator: the regular one may never get its writes committed.
                     () = self.until_fallback_needed(&request) => continue,
                 };
@@ -77,11 +88,15 @@ impl Groups {
         })
     }
 
-    async fn call_group_once(&self, request: &GroupRequest) -> Result<GroupResponse, GroupError> {
+    async fn call_group_once(
+        &self,
+        request: &GroupRequest,
+        order: RequestOrder,
+    ) -> Result<GroupResponse, GroupError> {
         if matches!(request, GroupRequest::Describe { .. })
             && let Some(node) = self.fallback_node(request.group())
             && let Ok(Ok(described)) = self
-                .call_coordinator(self.fallback_location(node), request)
+                .call_coordinator(self.fallback_location(node), request, order)
                 .await
         {
             return Ok(described);
@@ -90,12 +105,12 @@ impl Groups {
             super::check_name(request.group())?;
             return Err(request.error_without_groups());
         };
-        let mut answer = self.call_coordinator(coordinator, request).await;
+        let mut answer = self.call_coordinator(coordinator, request, order).await;
         if matches!(answer, Err(RpcError::Moved(_))) {
             let Some(next) = self.coordinator(request).await? else {
                 return Err(request.error_without_groups());
             };
-            answer = self.call_coordinator(next, request).await;
+            answer = self.call_coordinator(next, request, order).await;
         }
         answer.unwrap_or_else(|error| Err(unavailable(error)))
     }
@@ -104,13 +119,16 @@ impl Groups {
         &self,
         location: CoordinatorLocation,
         request: &GroupRequest,
+        order: RequestOrder,
     ) -> Result<Result<GroupResponse, GroupError>, RpcError> {
         if location.node != self.node.id() {
-            return Box::pin(self.call_remote_coordinator(location, request.clone())).await;
+            return Box::pin(self.call_remote_coordinator(location, request.clone(), order)).await;
         }
         let index = location.partition.index;
         let memory = &mut ResponseMemory::default();
-        Ok(self.serve_group(index, request.clone(), memory).await)
+        Ok(self
+            .serve_group(index, request.clone(), Some(order), memory)
+            .await)
     }
 
     /// Creates `__groups` unless it exists, so that `group` and all other groups have a coordinator.
@@ -164,6 +182,7 @@ impl Groups {
         &self,
         index: PartitionIndex,
         request: GroupRequest,
+        order: Option<RequestOrder>,
         memory: &mut ResponseMemory,
     ) -> Result<GroupResponse, GroupError> {
         let groups = self.coordinator_for(index, &request).await?;
@@ -177,14 +196,15 @@ impl Groups {
             }
             GroupRequest::Share(request) => self.serve_share(&groups, *request, memory).await?,
             GroupRequest::PollWith(mut poll, mut options) => {
-                let polled = self.answer_poll(&groups, &mut poll, &mut options, memory);
+                let polled = self.answer_poll(&groups, &mut poll, &mut options, order, memory);
                 self.poll_response(polled.await?)
             }
             GroupRequest::PollTopics(poll) => {
-                Box::pin(self.answer_topics_poll(&groups, &poll, None, memory)).await?
+                Box::pin(self.answer_topics_poll(&groups, &poll, None, order, memory)).await?
             }
             GroupRequest::PollPatterns(poll, patterns) => {
-                Box::pin(self.answer_topics_poll(&groups, &poll, Some(&patterns), memory)).await?
+                Box::pin(self.answer_topics_poll(&groups, &poll, Some(&patterns), order, memory))
+                    .await?
             }
             GroupRequest::CommitTopics(commit) => {
                 Box::pin(self.commit_topics(&groups, commit)).await?;
@@ -195,13 +215,13 @@ impl Groups {
                 GroupResponse::Done
             }
             GroupRequest::Subscribe(subscribe) => {
-                Box::pin(self.group_subscribe(&groups, subscribe, None)).await?
+                Box::pin(self.group_subscribe(&groups, subscribe, None, order)).await?
             }
             GroupRequest::SubscribeToPatterns(subscribe, patterns) => {
-                Box::pin(self.group_subscribe(&groups, subscribe, Some(&patterns))).await?
+                Box::pin(self.group_subscribe(&groups, subscribe, Some(&patterns), order)).await?
             }
             GroupRequest::Unsubscribe { group, consumer } => {
-                Box::pin(groups.unsubscribe(&group, &consumer)).await?;
+                Box::pin(groups.unsubscribe(&group, &consumer, order)).await?;
                 GroupResponse::Done
             }
             GroupRequest::Describe { group } => {
@@ -339,12 +359,19 @@ impl Groups {
         &self,
         location: CoordinatorLocation,
         request: GroupRequest,
+        order: RequestOrder,
     ) -> Result<Result<GroupResponse, GroupError>, RpcError> {
         let node = location.node;
         let coordinator = location.partition;
         let max_wait =
             request.wait() + COORDINATOR_TIMEOUT.min(self.remote.request_timeout(node) * 2);
         let request = match self.remote.user_for(node) {
+            user if self.remote.supports(node, VERSION_OF_REQUEST_ORDER) => Request::OrderedGroup {
+                user,
+                order,
+                coordinator,
+                request,
+            },
             Some(user) => Request::GroupFor {
                 user,
                 coordinator,

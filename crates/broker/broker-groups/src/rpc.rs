@@ -18,7 +18,7 @@ use quota::TenantRegistry as _;
 
 use crate::message::survey::{SurveyRequest, SurveyResponse};
 use crate::message::{ActivityReport, GroupRequest, GroupResponse};
-use crate::{FALLBACK_PARTITION, GROUPS, Groups};
+use crate::{FALLBACK_PARTITION, GROUPS, Groups, RequestOrder};
 
 /// The timeout of a query. A node that takes longer is skipped.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
@@ -33,6 +33,13 @@ pub enum Request {
     /// Like `Group`, but names the user whose quota a new group or queue counts against.
     GroupFor {
         user: String,
+        coordinator: PartitionEpoch,
+        request: GroupRequest,
+    },
+    /// Like `GroupFor`, but with the request's order on the client's node. Replaces both from version 22 on.
+    OrderedGroup {
+        user: Option<String>,
+        order: RequestOrder,
         coordinator: PartitionEpoch,
         request: GroupRequest,
     },
@@ -66,6 +73,7 @@ wire::coded! { RpcFormat:
         24 => Activity { group },
         70 => Survey(request),
         220 => GroupFor { user, coordinator, request },
+        222 => OrderedGroup { user, order, coordinator, request },
     }
     enum Response {
         10 => Group(response),
@@ -82,12 +90,17 @@ impl RpcRequest for Request {
     /// A group request is not repeated by the RPC layer. The caller retries it, at whichever node is the coordinator by
     /// then.
     fn is_repeatable(&self) -> bool {
-        !matches!(self, Self::Group { .. } | Self::GroupFor { .. })
+        !matches!(
+            self,
+            Self::Group { .. } | Self::GroupFor { .. } | Self::OrderedGroup { .. }
+        )
     }
 
     fn destination(&self) -> Destination {
         match self {
-            Self::Group { coordinator, .. } | Self::GroupFor { coordinator, .. } => {
+            Self::Group { coordinator, .. }
+            | Self::GroupFor { coordinator, .. }
+            | Self::OrderedGroup { coordinator, .. } => {
                 Destination::Coordinator(GROUPS.id, *coordinator)
             }
             _ => Destination::Node,
@@ -110,35 +123,21 @@ impl RpcHandler for Groups {
     /// largest arm.
     fn handle<'a>(self: &'a Arc<Self>, call: RpcCall<'a>, request: Request) -> Reply<'a, Request> {
         match request {
+            Request::Group {
+                coordinator,
+                request,
+            } => self.serve_forwarded(call, coordinator, request, None, None),
             Request::GroupFor {
                 user,
                 coordinator,
                 request,
-            } => {
-                let served = self.handle(
-                    call,
-                    Request::Group {
-                        coordinator,
-                        request,
-                    },
-                );
-                Box::pin(on_behalf_of(self.node.tenants.of(Some(&user)), served))
-            }
-            Request::Group {
+            } => self.serve_forwarded(call, coordinator, request, Some(&user), None),
+            Request::OrderedGroup {
+                user,
+                order,
                 coordinator,
                 request,
-            } => Box::pin(async move {
-                if coordinator.index != FALLBACK_PARTITION {
-                    GROUPS.check_leader(&self.node, coordinator)?;
-                }
-                let mut response = self
-                    .serve_group(coordinator.index, request, call.memory)
-                    .await;
-                if let Ok(GroupResponse::Described(group)) = &mut response {
-                    Box::pin(self.add_lags(std::slice::from_mut(group))).await;
-                }
-                Ok(response.map_or_else(Response::GroupFailed, |it| Response::Group(Box::new(it))))
-            }),
+            } => self.serve_forwarded(call, coordinator, request, user.as_deref(), Some(order)),
             Request::Groups { after } => Box::pin(async move {
                 let (mut groups, more) = self.local_groups(after.as_deref(), FETCH_BYTES_MAX).await;
                 self.add_lags(&mut groups).await;
@@ -150,6 +149,35 @@ impl RpcHandler for Groups {
             Request::Survey(request) => {
                 Box::pin(async move { Ok(Response::Survey(self.serve_survey(request).await)) })
             }
+        }
+    }
+}
+
+impl Groups {
+    fn serve_forwarded<'a>(
+        &'a self,
+        call: RpcCall<'a>,
+        coordinator: PartitionEpoch,
+        request: GroupRequest,
+        user: Option<&str>,
+        order: Option<RequestOrder>,
+    ) -> Reply<'a, Request> {
+        let served: Reply<'a, Request> = Box::pin(async move {
+            if coordinator.index != FALLBACK_PARTITION {
+                GROUPS.check_leader(&self.node, coordinator)?;
+            }
+            let mut response = self
+                .serve_group(coordinator.index, request, order, call.memory)
+                .await;
+            if let Ok(GroupResponse::Described(group)) = &mut response {
+                Box::pin(self.add_lags(std::slice::from_mut(group))).await;
+            }
+            Ok(response.map_or_else(Response::GroupFailed, |it| Response::Group(Box::new(it))))
+        });
+
+        match user {
+            Some(user) => Box::pin(on_behalf_of(self.node.tenants.of(Some(user)), served)),
+            None => served,
         }
     }
 }

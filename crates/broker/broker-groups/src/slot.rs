@@ -17,6 +17,7 @@ use sorted::{Order as _, SortedMap, SortedSet};
 use tokio::sync::Notify;
 
 use super::error::refused;
+use super::order::{RecentLeaves, RequestOrder};
 
 /// The memory of a [`ConsumerSlot`] with few topics, including the consumer's entry in the `DeliveryTracker`.
 ///
@@ -34,6 +35,7 @@ const TOPIC_BYTES: usize = 56;
 #[derive(Debug, Default)]
 pub(super) struct ConsumerSlots {
     groups: Mutex<SortedMap<GroupName, GroupSlots>>,
+    leaves: Mutex<RecentLeaves>,
     /// A countdown to the next eviction scan, in units of slot weight. It decreases when slots are added or grow, and
     /// when sessions may have ended.
     until_eviction: AtomicUsize,
@@ -84,6 +86,8 @@ struct State {
     membership: Option<Arc<Membership>>,
     /// True once the consumer has left, so that a poll that is still waiting does not rejoin.
     has_left: bool,
+    /// For a temporary slot, the order of its request. `None` if the client's node runs an older release.
+    request: Option<RequestOrder>,
     subscription_epoch: SubscriptionEpoch,
     last_active: Instant,
     /// Topics that did not exist yet when the consumer subscribed to them.
@@ -112,6 +116,7 @@ impl ConsumerSlots {
         &self,
         group: &GroupName,
         consumer: &InstanceId,
+        request: Option<RequestOrder>,
         now: Instant,
     ) -> Arc<ConsumerSlot> {
         let groups = self.groups.lock();
@@ -120,9 +125,16 @@ impl ConsumerSlots {
             Some(slot) => Arc::clone(slot),
             None => {
                 let shared = slots.map(GroupSlots::shared).unwrap_or_default();
-                Arc::new(ConsumerSlot::new(group, consumer, shared, now))
+                let mut slot = ConsumerSlot::new(group, consumer, shared, now);
+                slot.state.get_mut().request = request;
+                Arc::new(slot)
             }
         }
+    }
+
+    /// Bars the consumer's earlier requests from joining, even those that have not arrived yet.
+    pub(super) fn note_leave(&self, group: &GroupName, consumer: &InstanceId, leave: RequestOrder) {
+        self.leaves.lock().record(group, consumer, leave);
     }
 
     /// Returns the stored slot of a consumer, and creates it if necessary. `known` is the slot that the request began
@@ -131,9 +143,16 @@ impl ConsumerSlots {
         let group = &known.group;
         let consumer = &known.consumer;
         let mut groups = self.groups.lock();
+
+        // Checked under the lock, so that a leave that is recorded later finds the new slot.
+        let request = known.state.lock().request;
+        if request.is_some_and(|it| self.leaves.lock().has_left_since(group, consumer, it)) {
+            known.leave();
+        }
         if known.has_left() {
             return Arc::clone(known);
         }
+
         let slots = groups.entry(group.clone()).or_default();
         let shared = slots.shared();
         let new = || {
@@ -285,6 +304,7 @@ impl ConsumerSlot {
             state: Mutex::new(State {
                 membership: None,
                 has_left: false,
+                request: None,
                 subscription_epoch: SubscriptionEpoch(0),
                 last_active: now,
                 subscribed_early: SortedSet::new(),
@@ -392,7 +412,7 @@ mod tests {
     fn a_late_rejection_keeps_a_newer_membership() {
         let group = "g".parse().unwrap();
         let consumer = "one".parse().unwrap();
-        let slot = ConsumerSlots::default().known(&group, &consumer, Instant::ZERO);
+        let slot = ConsumerSlots::default().known(&group, &consumer, None, Instant::ZERO);
         let membership = |generation| Membership {
             member: "member".parse().unwrap(),
             generation,
@@ -412,7 +432,7 @@ mod tests {
     fn a_slot_forgets_the_missing_topics_that_its_consumer_has_given_up() {
         let group = "g".parse().unwrap();
         let consumer = "one".parse().unwrap();
-        let slot = ConsumerSlots::default().known(&group, &consumer, Instant::ZERO);
+        let slot = ConsumerSlots::default().known(&group, &consumer, None, Instant::ZERO);
         let [kept, dropped] = ["a", "b"].map(|it| it.parse::<TopicName>().unwrap());
         slot.mark_subscribed_early(&kept);
         slot.mark_subscribed_early(&dropped);

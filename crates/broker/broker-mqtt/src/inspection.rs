@@ -32,9 +32,7 @@ impl Mqtt {
     }
 
     pub(crate) fn knows_connection_info(&self, node: NodeId) -> bool {
-        let catalog = self.node.catalog();
-        catalog.version() >= VERSION_OF_CONNECTION_INFO
-            || (catalog.nodes_older_than(VERSION_OF_CONNECTION_INFO)).all(|it| it.id != node)
+        self.remote.supports(node, VERSION_OF_CONNECTION_INFO)
     }
 
     /// Asks a coordinator for the details of a connection. The result is empty if it does not reply soon.

@@ -78,6 +78,8 @@ pub const VERSION_OF_CONDITIONS: u8 = 22;
 pub const VERSION_OF_IDLE_WORKERS: u8 = 22;
 /// Adds the request for the first names of a node's groups. Using it does not raise the cluster version.
 pub const VERSION_OF_GROUP_PAGES: u8 = 22;
+/// Adds the group requests that carry their order on the client's node. Using them does not raise the cluster version.
+pub const VERSION_OF_REQUEST_ORDER: u8 = 22;
 
 #[derive(Debug)]
 pub enum Request {
@@ -137,10 +139,13 @@ impl RpcClient {
     /// too old to support requests that name a user.
     pub fn user_for(&self, node: model::NodeId) -> Option<String> {
         let user = current_tenant().name()?.to_owned();
+        self.supports(node, VERSION_OF_QUOTAS).then_some(user)
+    }
+
+    /// Returns false if `node` runs a release that does not know the messages of `version`.
+    pub fn supports(&self, node: model::NodeId, version: u8) -> bool {
         let catalog = self.cluster.catalog();
-        let is_known = catalog.version() >= VERSION_OF_QUOTAS
-            || (catalog.nodes_older_than(VERSION_OF_QUOTAS)).all(|it| it.id != node);
-        is_known.then_some(user)
+        catalog.version() >= version || catalog.node(node).is_none_or(|it| it.supports(version))
     }
 
     /// Returns true if this node and `to` are hubs, and all hubs support bulk transfers. All must support them, because

@@ -71,7 +71,7 @@ impl Connection {
     }
 
     /// Runs `work`, but suspends it while a half-closed client is probed. If the client has gone, `work` never resumes.
-    /// Calls that it has already sent to other nodes still take effect.
+    /// So a request that is read after the same client's next one, from another connection, has no effect.
     pub async fn unless_abandoned<T>(&self, mut work: impl Future<Output = T> + Unpin) -> T {
         // The socket looks for the end of the input only while the request is pending.
         yield_now().await;

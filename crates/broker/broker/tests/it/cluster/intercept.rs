@@ -1,6 +1,7 @@
 //! Counts and disturbs the commands and calls of the test cluster's brokers.
 
 use std::future::pending;
+use std::time::Duration;
 
 use broker::Broker;
 use broker::environment::{CallError, ProposeError};
@@ -17,7 +18,7 @@ use super::Hub;
 /// The request kinds that nodes send periodically to compare clocks.
 const CLOCK_REQUESTS: [u8; 2] = [14, 30];
 /// The request kinds that forward client requests: appends, reads and group requests.
-const CLIENT_REQUESTS: [u8; 10] = [1, 2, 3, 4, 5, 6, 7, 8, 80, 165];
+const CLIENT_REQUESTS: [u8; 11] = [1, 2, 3, 4, 5, 6, 7, 8, 80, 165, 222];
 /// Responses up to this size are never queued.
 const SMALL_BYTES: usize = 64 * 1024;
 
@@ -25,6 +26,8 @@ const SMALL_BYTES: usize = 64 * 1024;
 pub(super) struct Interceptor {
     /// Hung nodes, which accept requests but never handle them.
     mute: SortedSet<NodeId>,
+    /// The delay of the next client request that is forwarded to a node.
+    delays: SortedMap<NodeId, Duration>,
     /// The number of each node's next responses to client requests that are lost after it has handled them.
     lost_answers: SortedMap<NodeId, usize>,
     /// The number of each node's next responses that fail with [`CallError::Rerouted`].
@@ -43,6 +46,10 @@ pub(super) struct Interceptor {
 impl Hub {
     pub(crate) fn mute(&self, id: NodeId) {
         self.interceptor.lock().mute.insert(id);
+    }
+
+    pub(crate) fn delay_next_request(&self, id: NodeId, delay: Duration) {
+        self.interceptor.lock().delays.insert(id, delay);
     }
 
     pub(crate) fn lose_answers(&self, id: NodeId, count: usize) {
@@ -146,6 +153,11 @@ impl Host for Hub {
             }
             let is_for_client = is_among(&request, &CLIENT_REQUESTS);
             self.interceptor.lock().count(from, to, request.len());
+
+            let delay = is_for_client.then(|| self.interceptor.lock().delays.remove(&to));
+            if let Some(delay) = delay.flatten() {
+                tokio::time::sleep(delay).await;
+            }
 
             let answer = broker.rpc().answer(from, request).await;
             let answer = self.send(to, answer).await;

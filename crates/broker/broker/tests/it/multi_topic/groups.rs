@@ -17,7 +17,7 @@ use crate::any_node::groups::{choose_coordinators, group_at};
 use crate::any_node::{led_by, spread};
 use crate::calls::Calls as _;
 use crate::cluster::{Hub, until_applied};
-use crate::fixtures::{group_poll, subscription, topic};
+use crate::fixtures::{assert_code, group_poll, subscription, topic};
 
 /// A member that commits each response with its next poll.
 pub(super) struct Member<'a> {
@@ -364,5 +364,54 @@ async fn the_assignment_omits_a_topic_while_its_predecessor_is_read() {
     for (line, partitions) in [("t.a:1", 0), ("t.a:2", 3)] {
         assert_eq!(member.read(1).await, [line]);
         assert_eq!(member.partitions(), partitions);
+    }
+}
+
+/// A consumer that stops does not wait for its poll, so its leave can reach the coordinator first.
+#[tokio::test(start_paused = true)]
+async fn a_leave_is_not_undone_by_a_request_that_it_has_overtaken() {
+    let (hub, nodes, name) = Hub::with_spread_topic(2, 2).await;
+    choose_coordinators(&nodes[0], &name).await;
+    let group = group_at(&hub, nodes[1].id);
+    let client: &Client = &nodes[0].broker;
+
+    let join_by = async |request: &str| match request {
+        "poll" => {
+            let poll = GroupPollRequest {
+                group: group.clone(),
+                ..group_poll(&name, "one")
+            };
+            client.group_poll(poll, None).await.map(drop)
+        }
+        "poll of several topics" => {
+            let poll = MultiGroupPollRequest {
+                group: group.clone(),
+                wait: Duration::ZERO,
+                ..Member::new(client, "one", "t*").poll
+            };
+            client.group_poll_topics(poll).await.map(drop)
+        }
+        _ => {
+            let subscribe = subscription(&group, &[&name]);
+            client.group_subscribe(subscribe).await.map(drop)
+        }
+    };
+    let members = async || client.group(&group).await.map_or(0, |it| it.members.len());
+
+    for request in ["poll", "poll of several topics", "subscribe"] {
+        hub.delay_next_request(nodes[1].id, Duration::from_millis(200));
+        let leave = async {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+            client.group_unsubscribe(&group, "one").await
+        };
+        let (overtaken, _) = join(join_by(request), leave).await;
+
+        assert_code!(overtaken, "not_a_member");
+        assert_eq!(members().await, 0, "{request}");
+
+        // The consumer can return at once.
+        join_by(request).await.unwrap();
+        assert_eq!(members().await, 1, "{request}");
+        client.group_unsubscribe(&group, "one").await.unwrap();
     }
 }
