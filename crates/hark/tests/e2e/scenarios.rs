@@ -84,6 +84,13 @@ fn the_python_and_javascript_clients_survive_faults() {
 }
 
 #[test]
+fn the_wheel_and_the_npm_package_install_and_start_nodes() {
+    if has_programs(&["node", "npm", "objcopy"]) && has_packages(&["confluent_kafka", "paho"]) {
+        check(&mut pytest("tests/packages"));
+    }
+}
+
+#[test]
 fn random_histories_agree_with_the_model() {
     if has_packages(&["confluent_kafka", "grpc", "grpc_tools"]) {
         check(&mut in_root("tests/combinations/run"));

@@ -1,0 +1,75 @@
+// Starts temporary Hark nodes for an application's tests. This is CommonJS, which Jest can load too.
+
+const { spawn } = require("node:child_process");
+const { once } = require("node:events");
+const { join } = require("node:path");
+// Unlike the global timers, these keep running while a test fakes the clock.
+const { clearTimeout, setTimeout } = require("node:timers");
+
+/** @import { ChildProcessWithoutNullStreams as Supervisor } from "node:child_process" */
+/** @import { Socket } from "node:net" */
+
+const program = join(__dirname, "hark");
+
+/** @type {typeof import("./types.d.ts").startNode} */
+async function startNode(options = [], { timeout = 30_000 } = {}) {
+	// In its own session, the supervisor survives a signal to this process group, and can clean up.
+	const supervisor = spawn("/bin/sh", [join(__dirname, "temporary-node"), program, ...options], { detached: true });
+	await once(supervisor, "spawn");
+	const closed = once(supervisor, "close");
+
+	const stop = async () => {
+		keepProcessAlive(supervisor, true);
+		supervisor.stdin.destroy();
+		await closed;
+	};
+
+	let errors = "";
+	const collect = (/** @type {string} */ text) => (errors += text);
+	supervisor.stderr.setEncoding("utf8").on("data", collect);
+
+	try {
+		const { http, kafka, mqtt } = JSON.parse(await firstLine(supervisor, timeout));
+		supervisor.stderr.off("data", collect).resume();
+		keepProcessAlive(supervisor, false);
+		return { url: http, kafka, mqtt, stop, [Symbol.asyncDispose]: stop };
+	} catch (cause) {
+		await stop();
+		throw new Error(`the Hark node did not start\n${errors}`.trim(), { cause });
+	}
+}
+
+/**
+ * @param {Supervisor} supervisor
+ * @param {number} timeout
+ * @returns {Promise<string>}
+ */
+function firstLine({ stdout }, timeout) {
+	/** @type {PromiseWithResolvers<string>} */
+	const { promise, resolve, reject } = Promise.withResolvers();
+	const timer = setTimeout(() => reject(new Error(`it was not ready after ${timeout} ms`)), timeout);
+
+	let output = "";
+	stdout.setEncoding("utf8").on("data", (text) => {
+		output += text;
+		if (output.includes("\n")) resolve(output);
+	});
+	stdout.on("end", () => reject(new Error("it has exited")));
+
+	return promise.finally(() => clearTimeout(timer));
+}
+
+/**
+ * A node that a test has forgotten to stop must not keep the process from exiting.
+ * @param {Supervisor} supervisor
+ * @param {boolean} isAwaited
+ */
+function keepProcessAlive(supervisor, isAwaited) {
+	const pipes = /** @type {Socket[]} */ (supervisor.stdio.filter((it) => it && !it.destroyed));
+	for (const handle of [supervisor, ...pipes]) {
+		if (isAwaited) handle.ref();
+		else handle.unref();
+	}
+}
+
+module.exports = { program, startNode };

@@ -1,0 +1,91 @@
+"""Starts temporary Hark nodes for an application's tests."""
+
+import json
+import os
+import select
+import subprocess
+import tempfile
+from contextlib import suppress
+from importlib import metadata
+from pathlib import Path
+from typing import IO, Self
+
+__all__ = ["Node", "StartError", "program"]
+
+_SUPERVISOR = Path(__file__).with_name("temporary-node")
+
+
+class StartError(Exception):
+    """The node has exited or timed out before it was ready. The text includes its messages."""
+
+
+class Node:
+    """An empty node on free ports. It ends with `stop`, with its `with` block, or with this process."""
+
+    url: str
+    """The URL for HTTP and gRPC clients, as in `http://127.0.0.1:40123`."""
+    kafka: str
+    """The `host:port` for Kafka clients."""
+    mqtt: str
+    """The `host:port` for MQTT clients."""
+
+    def __init__(self, *options: str | os.PathLike[str], timeout: float = 30) -> None:
+        """Starts the node with these options of `hark serve`, and waits up to `timeout` seconds until it is ready."""
+        with tempfile.TemporaryFile() as errors:
+            # In its own session, the supervisor survives a signal to this process group, and can clean up.
+            self._supervisor = subprocess.Popen(
+                ["/bin/sh", _SUPERVISOR, program(), *options],
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=errors,
+                start_new_session=True,
+            )
+            try:
+                banner = self._read_banner(errors, timeout)
+            except BaseException:
+                self.stop()
+                raise
+
+        self.url = banner["http"]
+        self.kafka = banner["kafka"]
+        self.mqtt = banner["mqtt"]
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.stop()
+
+    def stop(self) -> None:
+        """Ends the node and deletes its data. Further calls do nothing."""
+        if self._supervisor.returncode is None:
+            # Closing the pipe would not do, because a forked process may have a copy of it.
+            self._supervisor.communicate(b"\n")
+
+    def _read_banner(self, errors: IO[bytes], timeout: float) -> dict[str, str]:
+        output = self._supervisor.stdout
+        assert output
+
+        # Unlike `select.select`, this also works in a process with over 1,024 open files.
+        poll = select.poll()
+        poll.register(output, select.POLLIN)
+        if not poll.poll(timeout * 1000):
+            problem = f"was not ready after {timeout} s"
+        else:
+            with suppress(json.JSONDecodeError):
+                return dict(json.loads(output.readline()))
+            problem = "did not start"
+
+        errors.seek(0)
+        raise StartError(f"the Hark node {problem}\n{errors.read().decode(errors='replace')}".strip())
+
+
+def program() -> Path:
+    """Returns the path of the `hark` program of this package."""
+    installed = [Path(it.locate()) for it in metadata.files("hark-server") or [] if it.name == "hark"]
+    # `pip install --target` records a wrong path.
+    candidates = [*installed, Path(__file__).parents[1] / "bin/hark"]
+    for path in candidates:
+        if path.is_file():
+            return path.resolve()
+    raise StartError("the program of hark-server is missing; install the package again")
