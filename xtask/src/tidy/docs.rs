@@ -1,4 +1,4 @@
-//! Checks that links between docs resolve, including their anchors, that the README's index has every page, and that
+//! Checks that links between docs resolve, including their anchors, that the manual's index has every page, and that
 //! decisions are named by date.
 
 use std::collections::BTreeSet;
@@ -8,18 +8,22 @@ use anyhow::Result;
 
 use super::{file_name, files, read, shown};
 
-const INDEX_HEADING: &str = "\n## Documentation\n";
+const INDEX_PAGE: &str = "docs/README.md";
+const INDEX_HEADING: &str = "\n## All pages\n";
 
 pub(super) fn check(root: &Path) -> Result<Vec<String>> {
-    let readme = read(&root.join("README.md"))?;
-    let index = readme.split_once(INDEX_HEADING).unwrap_or_default().1;
-    let indexed = BTreeSet::from_iter(links(index).map(|(file, _)| root.join(file)));
+    let index_page = root.join(INDEX_PAGE);
+    let text = read(&index_page)?;
+    let index = text.split_once(INDEX_HEADING).unwrap_or_default().1;
+    let indexed =
+        BTreeSet::from_iter(links(index).map(|(file, _)| index_page.with_file_name(file)));
+
     let mut found = Vec::new();
     for path in files(root, "md")? {
         let mut problems = dead_links(&path)?;
         let dir = path.parent().unwrap_or(root);
-        if dir == root.join("docs") && !indexed.contains(&path) {
-            problems.push("add it to the index in README.md".to_owned());
+        if dir == root.join("docs") && path != index_page && !indexed.contains(&path) {
+            problems.push(format!("add it to the index in {INDEX_PAGE}"));
         }
         if dir.ends_with("docs/decisions") && !dated(file_name(&path)) {
             problems.push("name it YYYY-MM-DD-slug.md".to_owned());
@@ -110,10 +114,7 @@ mod tests {
         let root = directory.path();
         fs::create_dir_all(root.join("docs")).unwrap();
         for (name, text) in [
-            (
-                "README.md",
-                "[b](docs/b.md)\n## Documentation\n[a](docs/a.md#one)",
-            ),
+            ("docs/README.md", "[b](b.md)\n## All pages\n[a](a.md#one)"),
             ("docs/a.md", "# One\n[x](#one) [y](#two) [z](c.md)"),
             ("docs/b.md", "[x](a.md#two)"),
         ] {
@@ -123,7 +124,7 @@ mod tests {
             "docs/a.md: no heading for the link to #two",
             "docs/a.md: dead link to c.md",
             "docs/b.md: no heading for the link to a.md#two",
-            "docs/b.md: add it to the index in README.md",
+            "docs/b.md: add it to the index in docs/README.md",
         ];
         assert_eq!(check(root).unwrap(), expected);
     }
