@@ -27,6 +27,7 @@ use terminal::text::quoted;
 use user_input::invitation::Invitation;
 
 pub use self::stored::address_towards;
+pub(crate) use self::stored::keep_address;
 use self::stored::{SETTINGS_FILE, SettingsFiles};
 use crate::data_directory::create_directory;
 use crate::exit_code::{failure, of_invited_node};

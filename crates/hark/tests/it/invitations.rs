@@ -309,6 +309,21 @@ fn concurrent_invitations_get_different_ids_and_a_wrong_address_can_be_corrected
 }
 
 #[test]
+fn an_address_that_is_corrected_at_one_start_lasts() {
+    let machines = Machines::new(8);
+    let first = machines.start(0, "");
+    machines.deliver(&first, 1, "");
+    machines.start(1, "--join file").stop();
+
+    let corrected = machines.host(8);
+    machines
+        .start(1, &format!("--advertise {corrected}"))
+        .stop();
+
+    assert_eq!(machines.start(1, "").peer(), format!("{corrected}:7946"));
+}
+
+#[test]
 fn an_invited_node_says_what_it_waits_for_and_founds_no_cluster() {
     let machines = Machines::new(6);
     let first = machines.start(0, "");

@@ -141,14 +141,9 @@ pub(super) fn files(
     let mut settings = issued.clone();
     settings.extend(edits);
     let id = invitation.id;
-    let [settings, issued] = [&settings, &issued].map(settings_text);
+    let issued = settings_text(&issued);
     Ok([
-        (
-            SETTINGS_FILE,
-            format!(
-                "# The settings from this node's invitation. Options, variables and --config take precedence.\n{settings}"
-            ),
-        ),
+        (SETTINGS_FILE, editable_text(&settings)),
         (
             ISSUED_FILE,
             format!(
@@ -157,6 +152,32 @@ pub(super) fn files(
             ),
         ),
     ])
+}
+
+/// Replaces the address in an accepted invitation with that of `--advertise`, so that a correction lasts.
+pub(crate) fn keep_address(given: &ServeOptions) -> Result<(), String> {
+    let folder = given.data_directory().join(FOLDER);
+    let Some(host) = given.advertise.as_deref() else {
+        return Ok(());
+    };
+    let Some((_, mut settings)) = accepted(&folder)? else {
+        return Ok(());
+    };
+    let before = settings.insert(ADVERTISE.to_owned(), host.into());
+    if before == Some(host.into()) {
+        return Ok(());
+    }
+
+    let path = folder.join(SETTINGS_FILE);
+    let written = files::durable::replace(&path, editable_text(&settings).as_bytes(), 0o600);
+    written.map_err(|error| format!("{}: {error}", path.display()))
+}
+
+fn editable_text(settings: &Table) -> String {
+    format!(
+        "# The settings from this node's invitation. Options, variables and --config take precedence.\n{}",
+        settings_text(settings)
+    )
 }
 
 /// Reads both files of the accepted invitation, if there is one.

@@ -118,9 +118,16 @@ impl JoinTransport for JoinClient {
         let peers = self.peers.clone();
         let ports = self.ports.clone();
         Box::pin(async move {
-            let peer = ports.translate(peer, PROBE_TIMEOUT).await;
-            let peer = peer.map_err(ProbeFailure::Refusal)?;
-            Ok(probe(&peers, &peer, &request).await?)
+            let translated = ports.translate(peer.clone(), PROBE_TIMEOUT).await;
+            let translated = translated.map_err(ProbeFailure::Refusal)?;
+
+            let response = probe(&peers, &translated, &request).await;
+            response.map_err(|error| match ProbeFailure::from(error) {
+                ProbeFailure::Silence(why) if translated != peer => ProbeFailure::ClosedPeerPort(
+                    format!("it runs, but its peer port {translated} fails: {why}"),
+                ),
+                failure => failure,
+            })
         })
     }
 

@@ -59,6 +59,8 @@ pub(crate) enum Input {
     Responded(PeerAddress, ProbeResponse),
     /// The peer did not respond, or could not accept the join request yet.
     Silent(PeerAddress, String),
+    /// Like `Silent`, but the peer's client port responds, so a firewall is the likely cause.
+    PeerPortClosed(PeerAddress, String),
     /// The handshake was rejected, for example because the cluster keys differ.
     Refused(PeerAddress, String),
     Probed(ProbeRequest),
@@ -122,6 +124,7 @@ impl Peer {
 enum PeerState {
     Nothing,
     Silence(String),
+    ClosedPeerPort(String),
     /// The peer rejected the handshake. A later timeout does not clear this, because the peer may only be restarting.
     Refusal(String),
     Ourselves,
@@ -158,6 +161,9 @@ impl ClusterFormation {
             Input::Listed(list) => self.on_list(list),
             Input::Responded(from, response) => self.on_response(from, response),
             Input::Silent(from, why) => self.on_silence(&from, PeerState::Silence(why)),
+            Input::PeerPortClosed(from, why) => {
+                self.on_silence(&from, PeerState::ClosedPeerPort(why))
+            }
             Input::Refused(from, why) => self.on_silence(&from, PeerState::Refusal(why)),
             Input::Probed(request) => self.on_probe(request),
         }
@@ -218,7 +224,9 @@ impl ClusterFormation {
         let blocking = self.peers.iter().filter_map(|(address, peer)| {
             let why = match &peer.state {
                 PeerState::Nothing => "no answer yet",
-                PeerState::Silence(why) | PeerState::Refusal(why) => why.as_str(),
+                PeerState::Silence(why)
+                | PeerState::ClosedPeerPort(why)
+                | PeerState::Refusal(why) => why.as_str(),
                 PeerState::Founding => "about to found",
                 PeerState::Unjoined(_) if self.rules.joins_only => "no cluster yet",
                 PeerState::Unjoined(it) if it.comes_before(&self.me) => {
@@ -239,6 +247,11 @@ impl ClusterFormation {
 
     /// Returns a hint for the operator, to be appended to the text from `waiting`. It may be empty.
     pub(crate) fn advice(&self) -> &'static str {
+        let mut peers = self.peers.values();
+        if peers.any(|peer| matches!(peer.state, PeerState::ClosedPeerPort(_))) {
+            return "; open each node's peer port in the firewall, for TCP and UDP";
+        }
+
         let mut list = self.list.iter().flatten();
         if self.has_met_a_member || list.any(|entry| entry.addresses.is_err()) {
             return "";

@@ -39,6 +39,8 @@ pub(crate) trait JoinTransport: Send + Sync + 'static {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum ProbeFailure {
     Silence(String),
+    /// The peer's client port responds, but its peer port does not.
+    ClosedPeerPort(String),
     Refusal(String),
 }
 
@@ -160,6 +162,7 @@ impl ClusterSearch {
                     match response.await {
                         Ok(response) => Input::Responded(peer, response),
                         Err(ProbeFailure::Silence(why)) => Input::Silent(peer, why),
+                        Err(ProbeFailure::ClosedPeerPort(why)) => Input::PeerPortClosed(peer, why),
                         Err(ProbeFailure::Refusal(why)) => Input::Refused(peer, why),
                     }
                 });

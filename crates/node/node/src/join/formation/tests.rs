@@ -294,6 +294,20 @@ fn a_rejected_handshake_blocks_founding() {
     }
 }
 
+/// The peer runs and may have a cluster, so `--bootstrap` would be bad advice.
+#[test]
+fn a_closed_peer_port_is_named_instead_of_bootstrap() {
+    let mut formation = node_2(RULES);
+    let closed = Input::PeerPortClosed(node_address(3), "port 8877".to_owned());
+    for input in [listed(&[3]), closed] {
+        formation.handle(Instant::ZERO, input);
+    }
+
+    assert_eq!(formation.waiting(), "n3:7946 (port 8877)");
+    let advice = "; open each node's peer port in the firewall, for TCP and UDP";
+    assert_eq!(formation.advice(), advice);
+}
+
 /// A join may fail only because the cluster is electing a controller.
 #[test]
 fn a_busy_cluster_blocks_founding() {
