@@ -12,12 +12,15 @@ const SERVER: &str = "name the node with --server HOST:PORT";
 const SERVERS: &str = "name nodes with --server, and separate several with commas";
 const PORT: &str = "give the port and the host as in `hark serve --port 9000 --host localhost`";
 const FROM: &str = "write --from earliest, or --from with an offset or a time";
+const JOIN: &str = "run `hark node invite` on a node of the cluster, and `hark serve --join FILE` on the new machine";
+const UNITS: &str = "ms s sec second seconds m min minute minutes h hour hours d day days week weeks \
+    b bytes kb mb gb kib mib gib tib";
 const READERS: &str = "pub sub last browse";
 const ANY: &str = "";
 
 /// Options that Hark does not have, each with a tip and the commands to which that tip applies. The first matching
 /// entry is used.
-const UNKNOWN_OPTIONS: [(&str, &str, &str); 17] = [
+const UNKNOWN_OPTIONS: [(&str, &str, &str); 21] = [
     ("--topic", READERS, TOPIC),
     ("-t", READERS, TOPIC),
     ("--message", READERS, MESSAGE),
@@ -37,6 +40,18 @@ const UNKNOWN_OPTIONS: [(&str, &str, &str); 17] = [
         "export",
         "name the node's directory, as in --data hark-data-3000",
     ),
+    ("-v", "serve", "write --log-level debug for a detailed log"),
+    (
+        "-v",
+        ANY,
+        "write `hark --version`, or --output json for all details of a result",
+    ),
+    (
+        "--verbose",
+        "serve",
+        "write --log-level debug for a detailed log",
+    ),
+    ("-s", ANY, SERVER),
     ("--host", ANY, SERVER),
     ("--port", ANY, SERVER),
     ("--url", ANY, SERVER),
@@ -45,7 +60,7 @@ const UNKNOWN_OPTIONS: [(&str, &str, &str); 17] = [
     ("--offset", "sub", FROM),
 ];
 /// Commands that Hark lacks, each with its tip.
-const UNKNOWN_COMMANDS: [(&str, &str); 3] = [
+const UNKNOWN_COMMANDS: [(&str, &str); 5] = [
     (
         "list ls create delete describe",
         "the noun comes first, as in `hark topic list` and `hark topic create news`",
@@ -53,6 +68,11 @@ const UNKNOWN_COMMANDS: [(&str, &str); 3] = [
     (
         "stop",
         "Ctrl-C stops `hark serve`, and `hark local down` stops a local cluster",
+    ),
+    ("join", JOIN),
+    (
+        "login",
+        "each command logs in by itself: add --user NAME, or set HARK_USER and HARK_PASSWORD",
     ),
     ("version", "write `hark --version`"),
 ];
@@ -93,6 +113,7 @@ fn tip(error: &clap::Error, command: &str, words: &[&str]) -> Option<&'static st
         (ErrorKind::InvalidSubcommand, "mqtt") if lists("pub publish sub subscribe", word) => {
             Some("leave out `mqtt`, as in `hark pub plant/door open` and `hark sub 'plant/#'`")
         }
+        (ErrorKind::InvalidSubcommand, "node") if word == "join" => Some(JOIN),
         (ErrorKind::InvalidSubcommand, "topic")
             if error.get(ContextKind::SuggestedSubcommand).is_none() =>
         {
@@ -106,6 +127,15 @@ fn tip(error: &clap::Error, command: &str, words: &[&str]) -> Option<&'static st
             found.map(|(_, _, tip)| *tip)
         }
         (ErrorKind::UnknownArgument, "serve") if word.parse::<u16>().is_ok() => Some(PORT),
+        (ErrorKind::UnknownArgument, _) if is_detached_unit(word, words) => {
+            Some("write the number and its unit as one word, as in 7d or 10GiB")
+        }
+        (ErrorKind::UnknownArgument, "serve") if !word.contains(':') => Some(
+            "name a file with its option, as in --join FILE, --peers-file FILE or --config FILE",
+        ),
+        (ErrorKind::UnknownArgument, "node") if words.contains(&"invite") => {
+            Some("name the new machine with --host, as in `hark node invite --host 192.0.2.7`")
+        }
         (ErrorKind::UnknownArgument, "user") => {
             Some("the command asks for a password, because other users can read a command line")
         }
@@ -128,6 +158,14 @@ fn tip(error: &clap::Error, command: &str, words: &[&str]) -> Option<&'static st
 
 fn lists(words: &str, word: &str) -> bool {
     words.split(' ').any(|it| it == word)
+}
+
+/// Returns true if `word` is a unit that follows an option's number, as in `--retention 7 days`.
+fn is_detached_unit(word: &str, words: &[&str]) -> bool {
+    let is_unit = lists(UNITS, &word.to_lowercase());
+    words.array_windows().any(|[option, number, unit]| {
+        is_unit && *unit == word && option.starts_with("--") && number.parse::<u64>().is_ok()
+    })
 }
 
 /// Returns true if a word has the form `host:port`, and is not the value of an option.
