@@ -33,11 +33,7 @@ pub(crate) fn create_directory(data: &Path) -> Outcome {
 /// directory depends on `--port`, so a user who changes the port might wonder where the messages are.
 pub(crate) fn mention_other_directory(options: &ServeOptions) {
     let data = options.data_directory();
-    let has_peers = !options.peers.is_empty()
-        || options.peers_file.is_some()
-        || options.discovery.is_some()
-        || options.join.is_some();
-    if has_peers || data.exists() {
+    if options.names_peers() || options.join.is_some() || data.exists() {
         return;
     }
     let entries = std::fs::read_dir(".").into_iter().flatten().flatten();

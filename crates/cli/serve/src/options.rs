@@ -320,6 +320,11 @@ impl ServeOptions {
         data.unwrap_or_else(|| crate::plan::DATA_DEFAULT.into())
     }
 
+    /// Returns true if an option names other nodes, or a source of them.
+    pub(crate) const fn names_peers(&self) -> bool {
+        !self.peers.is_empty() || self.peers_file.is_some() || self.discovery.is_some()
+    }
+
     /// Merges two sets of options. Values in `self` take precedence.
     pub fn over(self, fallback: Self) -> Self {
         Self {

@@ -14,7 +14,9 @@ use terminal::stop::StopSignal;
 use crate::banner::Banner;
 use crate::data_directory::{create_directory, mention_other_directory};
 use crate::exit_code::with_export;
+use crate::invitation::FOLDER;
 use crate::plan::{KeyVariables, plan};
+use crate::shorthands::usual_discovery;
 use crate::supervisor::supervise;
 use crate::{ServeOptions, SettingSources, invitation, logging};
 
@@ -30,19 +32,28 @@ const BLOCKING_THREAD_KEEP_ALIVE: Duration = Duration::from_secs(1);
 
 /// Runs a node until a signal stops it. With `--check`, only validates the settings.
 pub fn serve(mut given: ServeOptions, format: Format) -> Outcome {
+    let started = complete(&mut given).and_then(|()| run(&given, format));
+    started.map_err(|failure| {
+        let all = given.clone().with_invitation();
+        SettingSources::of(all.as_ref().unwrap_or(&given)).explain(failure)
+    })
+}
+
+/// Adds the settings that the options and variables of the replaced systems imply.
+fn complete(given: &mut ServeOptions) -> Outcome {
     let has_default_data = given.data.is_none();
-    let expanded = given.expand_shorthands(&|name| std::env::var(name).ok());
-    expanded
-        .inspect(|()| {
-            if has_default_data {
-                mention_other_directory(&given);
-            }
-        })
-        .and_then(|()| run(&given, format))
-        .map_err(|failure| {
-            let all = given.clone().with_invitation();
-            SettingSources::of(all.as_ref().unwrap_or(&given)).explain(failure)
-        })
+    let variable = |name: &str| std::env::var(name).ok();
+    given.expand_shorthands(&variable)?;
+
+    let has_broker_id = variable("BROKER_ID").is_some_and(|it| !it.trim().is_empty());
+    let is_invited = given.join.is_some() || given.data_directory().join(FOLDER).exists();
+    let knows_cluster = given.names_peers() || given.bootstrap || is_invited;
+    if has_broker_id && !knows_cluster {
+        node_runtime()?.block_on(given.find_discovery(&usual_discovery::ADDRESSES));
+    } else if has_default_data {
+        mention_other_directory(given);
+    }
+    Ok(())
 }
 
 /// Runs the node. `given` holds the user's settings, without those of an invitation.
@@ -120,6 +131,11 @@ async fn run_node(
             return Ok(NodeExit::Stopped(Ok(())));
         }
     };
+
+    // Stored only now, when this process has the lock of the data directory.
+    if let Err(why) = invitation::keep_address(given) {
+        tracing::warn!(target: TARGET, why, "later starts need --advertise again");
+    }
 
     let mut banner = Banner::new(plan, &node);
     let mut printed = Ok(());

@@ -1,5 +1,7 @@
 //! The options and variables of the systems that Hark replaces, translated to Hark's own. See `docs/five-systems.md`.
 
+pub(crate) mod usual_discovery;
+
 use std::net::SocketAddr;
 
 use clap::Args;
@@ -140,12 +142,10 @@ impl ServeOptions {
     ///
     /// For example, `--node_id 011 --port 5558` implies the nodes 000 to 111 on the ports 5555 to 5562 of this machine.
     fn imply_hypercube(&mut self) {
-        let has_sources =
-            !self.peers.is_empty() || self.peers_file.is_some() || self.discovery.is_some();
         let digits = self
             .node_id
             .as_ref()
-            .filter(|it| it.len() == DIMENSIONS && !has_sources);
+            .filter(|it| it.len() == DIMENSIONS && !self.names_peers());
         let position = digits.and_then(|it| u16::from_str_radix(it, 2).ok());
         let Some(first) = position.and_then(|it| self.address.port?.checked_sub(it)) else {
             return;

@@ -11,7 +11,7 @@ use model::limits::BROKER_MAP_BYTES_MAX;
 use model::{Entropy as _, NodeId, Rng};
 use redact::escape::escaped;
 use reqwest::dns::{Addrs, Name, Resolve, Resolving};
-use reqwest::{ClientBuilder, Url};
+use reqwest::{ClientBuilder, RequestBuilder, Url};
 use system::OsEntropy;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -44,6 +44,19 @@ impl DiscoveryClient {
         let http = http.timeout(TIMEOUT).dns_resolver(Arc::new(NodeResolver));
         let http = http.redirect(reqwest::redirect::Policy::none()).build()?;
         Ok(Self { http, url })
+    }
+
+    /// Returns the current map. Errors are display text.
+    pub async fn brokers(&self) -> Result<BrokerMap, String> {
+        read_map(self.http.get(self.route("brokers"))).await
+    }
+
+    fn route(&self, name: &str) -> Url {
+        let mut url = self.url.clone();
+        if let Ok(mut segments) = url.path_segments_mut() {
+            segments.pop_if_empty().push(name);
+        }
+        url
     }
 
     /// Returns the host and port of the service.
@@ -107,20 +120,8 @@ impl Client {
             id: id.map(|id| id.0),
             ..self.me.clone()
         };
-        let mut url = self.service.url.clone();
-        if let Ok(mut segments) = url.path_segments_mut() {
-            segments.pop_if_empty().push("register");
-        }
-        let sent = self.service.http.post(url).json(&me).send().await;
-        let response = sent.map_err(|error| root_cause(&error))?;
-        let status = response.status();
-        let body = body(response).await?;
-        if !status.is_success() {
-            let why = String::from_utf8_lossy(&body);
-            return Err(format!("it answers {status}: {}", escaped(why.trim())));
-        }
-        serde_json::from_slice(&body)
-            .map_err(|error| format!("its response is not a map of brokers: {error}"))
+        let url = self.service.route("register");
+        read_map(self.service.http.post(url).json(&me)).await
     }
 }
 
@@ -135,6 +136,18 @@ impl fmt::Display for Client {
 fn registration_interval(members: usize) -> Duration {
     let members = u32::try_from(members).unwrap_or(u32::MAX);
     Duration::from_millis(500).saturating_mul(members.max(2))
+}
+
+async fn read_map(request: RequestBuilder) -> Result<BrokerMap, String> {
+    let response = request.send().await.map_err(|error| root_cause(&error))?;
+    let status = response.status();
+    let body = body(response).await?;
+    if !status.is_success() {
+        let why = String::from_utf8_lossy(&body);
+        return Err(format!("it answers {status}: {}", escaped(why.trim())));
+    }
+    serde_json::from_slice(&body)
+        .map_err(|error| format!("its response is not a map of brokers: {error}"))
 }
 
 async fn body(mut response: reqwest::Response) -> Result<Vec<u8>, String> {
