@@ -75,7 +75,7 @@ impl PublishService {
 
                 let error = match self.attempt(&topic, &publish, &key, condition).await {
                     Ok(receipts) => return Ok(receipts),
-                    Err(error) => self.or_unknown_topic(error, &topic),
+                    Err(error) => self.with_root_cause(error, &topic),
                 };
                 match error {
                     // The leader looks for the id before it reports a conflict, so no earlier attempt is stored.

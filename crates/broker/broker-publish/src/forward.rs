@@ -163,7 +163,7 @@ impl PublishService {
                 Ok(batch) => batch.outcome().await,
                 Err(error) => Err(error),
             };
-            outcomes.push(outcome.map_err(|error| self.or_unknown_topic(error, topic)));
+            outcomes.push(outcome.map_err(|error| self.with_root_cause(error, topic)));
         }
         outcomes
     }

@@ -43,7 +43,7 @@ mod upload;
 use std::sync::{Arc, Weak};
 
 use broker_access::Permit;
-use broker_api::error::{PublishError, StoreFailure, TopicError, TopicRef};
+use broker_api::error::{Outage, PublishError, StoreFailure, TopicError, TopicRef};
 use broker_api::{Acks, ExpectedTopic, Receipt};
 use broker_gossip::Gossip;
 use broker_partitions::node::Node;
@@ -212,7 +212,7 @@ impl PublishService {
         let outcome = self.outcome(topic, partition, accepted, options).await;
         outcome
             .map(Some)
-            .map_err(|it| self.or_unknown_topic(it, topic))
+            .map_err(|it| self.with_root_cause(it, topic))
     }
 
     /// Reserves memory, then passes the batch to the local replica or forwards it to the leader. An accepted batch runs
@@ -385,17 +385,29 @@ impl PublishService {
         self.outcome(topic, partition, accepted, options).await
     }
 
-    /// If the topic was deleted, converts an error about its partitions into an unknown-topic error with the topic's name.
-    fn or_unknown_topic(&self, error: PublishError, topic: &Topic) -> PublishError {
+    /// Replaces an error about a partition with its cause, if the topic was deleted or a pair has lost its voter.
+    fn with_root_cause(&self, error: PublishError, topic: &Topic) -> PublishError {
         let is_deleted = || self.node.catalog().is_deleted(topic.id);
-        match &error {
-            PublishError::Topic(TopicError::Unknown(_)) => {}
-            PublishError::LeaderUnavailable(_) if is_deleted() => {}
+        let unknown_topic = || TopicError::Unknown(TopicRef::from(&topic.name)).into();
+        match error {
+            PublishError::Topic(TopicError::Unknown(_)) => unknown_topic(),
+            PublishError::LeaderUnavailable(_) if is_deleted() => unknown_topic(),
             // The records of a gossip topic may outlive its id, in the topic that has taken its name.
-            PublishError::OutcomeUnknown(_) if topic.needs_leaders() && is_deleted() => {}
-            _ => return error,
+            PublishError::OutcomeUnknown(_) if topic.needs_leaders() && is_deleted() => {
+                unknown_topic()
+            }
+            PublishError::LeaderUnavailable(Outage::Down(node) | Outage::IsrCannotShrink(node))
+                if self.is_pair_without_voter() =>
+            {
+                PublishError::LeaderUnavailable(Outage::PairWithoutVoter(node))
+            }
+            error => error,
         }
-        TopicError::Unknown(TopicRef::from(&topic.name)).into()
+    }
+
+    fn is_pair_without_voter(&self) -> bool {
+        let cluster = &self.node.cluster;
+        !cluster.is_edge() && !cluster.has_majority() && self.node.other_hubs().len() == 1
     }
 
     fn count_refusal(&self) {

@@ -177,7 +177,7 @@ impl PublishService {
             .partition(id.index)
             .ok_or_else(PublishError::stopping)?;
         let outcome = self.append_and_wait(topic, partition, batch, options).await;
-        outcome.map_err(|error| self.or_unknown_topic(error, topic))
+        outcome.map_err(|error| self.with_root_cause(error, topic))
     }
 }
 

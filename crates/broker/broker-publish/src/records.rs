@@ -182,7 +182,7 @@ impl PublishService {
         }
 
         outcomes.extend(refusal.map(Err));
-        let named = |it: AppendOutcome| it.map_err(|error| self.or_unknown_topic(error, topic));
+        let named = |it: AppendOutcome| it.map_err(|error| self.with_root_cause(error, topic));
         outcomes.into_iter().map(named).collect()
     }
 }

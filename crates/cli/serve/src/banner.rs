@@ -4,9 +4,10 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use files::data_directory::ADMIN_TOKEN;
+use http_api::PeerAddress;
 use listener::Tls;
-use model::NodeId;
-use node::{Event, JoinOutcome, Node, NodePlan, PortProtocol, local_url};
+use model::{Mode, NodeId};
+use node::{Event, JoinOutcome, Node, NodeAddresses, NodePlan, PortProtocol, local_url};
 use serde::Serialize;
 use terminal::advice;
 use terminal::exit::{Exit, Outcome};
@@ -16,6 +17,8 @@ use terminal::text::{ID_DIGITS_MIN, quoted};
 use crate::plan::NODE_NAME_DEFAULT;
 
 const CLUSTER_DIGITS: usize = 8;
+const PAIR_WARNING: &str = "this cluster has two nodes, and only one votes. If that one fails, topics in leader mode accept \
+    nothing until it returns. To survive the failure of either node, add a third one, or start both with --default-mode gossip";
 
 /// The node's addresses and state. The field names are the keys of the JSON output.
 #[derive(Debug, Serialize)]
@@ -57,6 +60,9 @@ pub(crate) struct Banner {
     /// The CA file with which clients can verify the node's certificate, if it is known.
     #[serde(skip)]
     authority: Option<PathBuf>,
+    /// True if new topics are in leader mode, and the configured peers do not show that a third node will join.
+    #[serde(skip)]
+    warns_of_pair: bool,
 }
 
 impl Banner {
@@ -96,6 +102,9 @@ impl Banner {
             peer: (!plan.cluster.is_edge).then(|| own.addresses.peer.clone()),
             protected: plan.cluster.directory.is_some(),
             authority: plan.access.authority.clone(),
+            warns_of_pair: plan.broker.default_mode == Mode::Leader
+                && !plan.cluster.is_edge
+                && other_peers(plan, own) <= 1,
         }
     }
 
@@ -112,9 +121,13 @@ impl Banner {
             Event::Registered {
                 entry,
                 nodes,
+                hubs,
                 login,
-                warnings,
+                mut warnings,
             } => {
+                if hubs == 2 && self.warns_of_pair {
+                    warnings.push(PAIR_WARNING.to_owned());
+                }
                 self.entry = entry;
                 self.nodes = nodes;
                 self.login = login;
@@ -270,6 +283,15 @@ Hark {version}{name}
     }
 }
 
+/// Counts the configured peers, without the node's own addresses.
+fn other_peers(plan: &NodePlan, own: &NodeAddresses) -> usize {
+    let is_own = |peer: &PeerAddress| {
+        let is_here = peer.is_loopback() || peer.host() == own.peer.host();
+        is_here && [own.http.port(), own.peer.port()].contains(&peer.port())
+    };
+    plan.cluster.peers.iter().filter(|it| !is_own(it)).count()
+}
+
 #[cfg(test)]
 mod tests {
     use expect_test::expect;
@@ -301,6 +323,7 @@ mod tests {
             peer: Some("127.0.0.1:7946".to_owned()),
             protected: false,
             authority: None,
+            warns_of_pair: false,
         }
     }
 

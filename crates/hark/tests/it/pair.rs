@@ -6,13 +6,15 @@ use std::process::Command;
 
 use grpc_api::{StatusRequest, StatusResponse};
 use hyper::http::uri::PathAndQuery;
+use serde_json::json;
 use tonic::transport::Endpoint;
 
 use crate::forming::free;
-use crate::http::{block_on, get};
+use crate::http::{block_on, get, post_json};
 use crate::support::{Running, hark, run, until};
 
 struct Pair {
+    serve: &'static str,
     directory: tempfile::TempDir,
     http: [String; 2],
     peer: [String; 2],
@@ -22,6 +24,7 @@ impl Pair {
     fn new() -> Self {
         let addresses = free(4);
         Self {
+            serve: "serve --default-mode=gossip --store=sqlite",
             directory: test_support::memory_dir().unwrap(),
             http: [0, 1].map(|it| addresses[it].to_string()),
             peer: [2, 3].map(|it| addresses[it].to_string()),
@@ -29,7 +32,7 @@ impl Pair {
     }
 
     fn serve(&self, broker: usize) -> Command {
-        let mut command = hark("serve --default-mode=gossip --store=sqlite");
+        let mut command = hark(self.serve);
         command.args(["--id", &broker.to_string(), "--data", &broker.to_string()]);
         command.args(["--log-level=error", "--http", &self.http[broker]]);
         command.args(["--peer-address", &self.peer[broker]]);
@@ -139,5 +142,36 @@ fn spaces_separate_peers_in_every_source() {
         };
         let _first = pair.listening(0, &mut serve);
         pair.until_waiting_for(0, &pair.peer[1]);
+    }
+}
+
+#[test]
+fn a_pair_in_leader_mode_says_how_to_survive_either_failure() {
+    let pair = Pair {
+        serve: "serve",
+        ..Pair::new()
+    };
+    let voter = pair.start(0);
+    let log = pair.directory.path().join("second.log");
+    let mut second = pair.serve(1);
+    second.stderr(File::create(&log).unwrap());
+    let _second = pair.listening(1, second.arg("--peers").args(&pair.peer));
+    until("the second broker warns", || {
+        let printed = fs::read_to_string(&log).unwrap();
+        printed.contains("start both with --default-mode gossip")
+    });
+
+    // Each broker leads one of the partitions.
+    pair.ok(1, "topic create news --partitions 2");
+    pair.ok(1, "ready --in-sync -t 30s");
+    drop(voter);
+
+    for partition in 0..2 {
+        let url = format!("http://{}/publish", pair.http[1]);
+        let body = json!({"topic": "news", "partition": partition, "message": "late"});
+        until("the error names the remedy", || {
+            let refusal = post_json(&url, &body).body;
+            refusal.contains("add a third one, or put the topic in gossip mode")
+        });
     }
 }

@@ -41,6 +41,8 @@ pub enum Event {
     Registered {
         entry: JoinOutcome,
         nodes: usize,
+        /// The number of nodes that are not edge nodes.
+        hubs: usize,
         /// The login mode: `off`, `optional` or `required`.
         login: String,
         warnings: Vec<String>,
@@ -315,6 +317,7 @@ impl Registration {
         let event = registered.map(|entry| Event::Registered {
             entry,
             nodes: control.view().nodes().count(),
+            hubs: control.view().hubs().count(),
             login: door.client().login_mode().as_str().to_owned(),
             warnings: door.warnings(),
         });

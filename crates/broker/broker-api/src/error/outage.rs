@@ -105,6 +105,11 @@ pub enum Outage {
         "node {0} has an in-sync copy and is down, and removing it from the in-sync set needs a majority of the voters"
     )]
     IsrCannotShrink(NodeId),
+    #[error(
+        "node {0} is down, and is the only voter in this cluster of two. To survive the failure of either node, add a \
+         third one, or put the topic in gossip mode while both run"
+    )]
+    PairWithoutVoter(NodeId),
     #[error("too few of the other copies answer")]
     FollowersSilent,
     #[error("the records are deleted on this node, but not yet on every in-sync copy")]

@@ -369,7 +369,9 @@ impl ProduceContext<'_> {
         // metadata after `NOT_ENOUGH_REPLICAS`.
         if matches!(
             error,
-            PublishError::LeaderUnavailable(Outage::IsrCannotShrink(_))
+            PublishError::LeaderUnavailable(
+                Outage::IsrCannotShrink(_) | Outage::PairWithoutVoter(_)
+            )
         ) {
             self.cx.session.cut_off.disconnect();
         }

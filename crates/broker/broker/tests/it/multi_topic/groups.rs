@@ -370,8 +370,7 @@ async fn the_assignment_omits_a_topic_while_its_predecessor_is_read() {
 /// A consumer that stops does not wait for its poll, so its leave can reach the coordinator first.
 #[tokio::test(start_paused = true)]
 async fn a_leave_is_not_undone_by_a_request_that_it_has_overtaken() {
-    let (hub, nodes, name) = Hub::with_spread_topic(2, 2).await;
-    choose_coordinators(&nodes[0], &name).await;
+    let (hub, nodes, name) = Hub::with_coordinators(2, 2).await;
     let group = group_at(&hub, nodes[1].id);
     let client: &Client = &nodes[0].broker;
 
