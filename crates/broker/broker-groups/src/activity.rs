@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use sorted::{Order as _, SortedMap};
 use tasks::join_all;
 
-use super::Groups;
+use super::{Groups, RequestOrder};
 use crate::message::{ActivityReport, GroupRequest};
 use crate::rpc;
 
@@ -116,9 +116,8 @@ impl Groups {
         client: Option<SocketAddr>,
         mut poll: GroupPollRequest,
         mut options: MemberOptions,
+        order: RequestOrder,
     ) -> Result<GroupPollResponse, GroupError> {
-        let order = self.requests.next();
-
         // A cursor has nothing to commit if its topic did not exist yet, or has been deleted.
         if let Some(done) = &poll.done
             && (done.awaits_topic()

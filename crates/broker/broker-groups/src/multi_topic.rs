@@ -21,10 +21,10 @@ use sorted::{SortedMap, SortedSet};
 use tokio::time::Instant;
 use wire::cursor::Cursor;
 
-use super::Groups;
 use super::commit::{Positions, positions_of};
 use super::coordinator::Coordinator;
 use super::error::stopping;
+use super::{Groups, RequestOrder};
 use crate::message::GroupRequest;
 use crate::message::multi_topic::{
     Patterns, TopicsCommit, TopicsPage, TopicsPollRequest, TopicsPollResponse,
@@ -37,9 +37,9 @@ impl Groups {
         poll: MultiGroupPollRequest,
         patterns: Option<Patterns>,
         may_read: ReadAuthorizer<'_>,
+        order: RequestOrder,
     ) -> Result<MultiPollResponse, GroupError> {
         let patterns = patterns.filter(|_| !poll.never_commits && self.may_send_patterns());
-        let order = self.requests.next();
         let begun = self.node.time();
         let until = deadline(poll.wait);
         let mut request = Box::pin(self.first_request(&poll, may_read)).await?;
@@ -129,13 +129,14 @@ impl Groups {
         set: &TopicSet,
         patterns: Option<Patterns>,
         may_read: ReadAuthorizer<'_>,
+        order: RequestOrder,
     ) -> Result<Assignment, GroupError> {
         subscribe.topics = names_to_join(set, &self.topics.matches(set, may_read))?;
-        let call = self.call_group(match patterns.filter(|_| self.may_send_patterns()) {
+        let request = match patterns.filter(|_| self.may_send_patterns()) {
             Some(patterns) => GroupRequest::SubscribeToPatterns(subscribe, Box::new(patterns)),
             None => GroupRequest::Subscribe(subscribe),
-        });
-        call.await?.assigned()
+        };
+        self.call_in_order(request, order).await?.assigned()
     }
 
     /// Handles a commit on this node, which is the group's coordinator.

@@ -39,11 +39,17 @@ impl Groups {
         &self,
         request: GroupRequest,
     ) -> BoxFuture<'_, Result<GroupResponse, GroupError>> {
-        self.call_in_order(request, self.requests.next())
+        self.call_in_order(request, self.next_order())
+    }
+
+    /// Numbers a client's request. A request that may join is numbered before its future is first polled, because a door
+    /// then checks whether the client has abandoned it. So it either precedes the client's leave, or is found abandoned.
+    pub fn next_order(&self) -> RequestOrder {
+        self.requests.next()
     }
 
     /// Like [`Self::call_group`], for a request that this node numbered when it received it.
-    pub(crate) fn call_in_order(
+    pub fn call_in_order(
         &self,
         mut request: GroupRequest,
         order: RequestOrder,

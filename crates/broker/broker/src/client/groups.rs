@@ -1,15 +1,19 @@
 //! Operations on consumer groups.
 
-use broker_api::error::GroupError;
+use std::sync::Arc;
+
+use broker_api::error::{AccessDenied, GroupError};
 use broker_api::{
     Assignment, CursorCommit, GroupDescription, GroupJoinRequest, GroupPollRequest,
     GroupPollResponse, GroupReset, MemberOptions,
 };
+use broker_groups::RequestOrder;
 use broker_groups::message::GroupRequest;
 
 use super::Operation::{Alter, Delete, Describe, Read};
 use super::Resource::{Group, Topic};
 use super::{Call, Client, call};
+use crate::services::Services;
 
 type GroupCall<'a, T> = Call<'a, T, GroupError>;
 
@@ -17,12 +21,9 @@ impl Client {
     pub fn group_subscribe(&self, subscribe: GroupJoinRequest) -> GroupCall<'_, Assignment> {
         let granted = self.authorize_member(&subscribe.group, &subscribe.topics);
         let request = GroupRequest::Subscribe(subscribe);
-        call(granted, |services| async {
-            Ok(self.visible_assignment(
-                self.as_tenant(services.groups.call_group(request))
-                    .await?
-                    .assigned()?,
-            ))
+        call_in_order(granted, |services, order| async move {
+            let joined = services.groups.call_in_order(request, order);
+            Ok(self.visible_assignment(self.as_tenant(joined).await?.assigned()?))
         })
     }
 
@@ -56,12 +57,14 @@ impl Client {
         let group = poll.group.clone();
         let granted = move || self.authorize_member(&group, [&topic]);
         let address = self.caller().address;
-        let read = call(granted(), |services| async move {
+        let read = call_in_order(granted(), |services, order| async move {
             // The cursor to commit may belong to a different topic than the one being polled.
             if let Some(done) = &poll.done {
                 Box::pin(self.check_cursor(done)).await?;
             }
-            let polled = services.groups.poll_for_client(address, poll, options);
+            let polled = services
+                .groups
+                .poll_for_client(address, poll, options, order);
             let mut polled = self.as_tenant(polled).await?;
             polled.assignment = self.visible_assignment(polled.assignment);
             Ok(polled)
@@ -116,4 +119,17 @@ impl Client {
             services.groups.call_group(request).await?.done()
         }))
     }
+}
+
+/// Like [`call`], for a request that may join a group. Numbers it at once, so that a later leave overrules it.
+pub(super) fn call_in_order<'a, T, F>(
+    granted: Result<&'a Arc<Services>, AccessDenied>,
+    run: impl FnOnce(&'a Arc<Services>, RequestOrder) -> F,
+) -> GroupCall<'a, T>
+where
+    F: Future<Output = Result<T, GroupError>> + Send + 'a,
+{
+    call(granted, |services| {
+        run(services, services.groups.next_order())
+    })
 }

@@ -13,6 +13,7 @@ use sorted::SortedMap;
 
 use super::Operation::Read;
 use super::Resource::{Group, Topic};
+use super::groups::call_in_order;
 use super::{Call, Client, call};
 
 /// The maximum total size of the role names that a group's pattern subscription stores with its user. They must fit in
@@ -45,13 +46,13 @@ impl Client {
             self.check_topics(&topics)?;
             self.authorize(Read, Group(&group))
         };
-        let read = call(granted(), |services| async move {
+        let read = call_in_order(granted(), |services, order| async move {
             let address = self.caller().address;
             let may_read = self.may_read();
             let patterns = self.patterns_in(&poll.topics)?;
             let polled = services
                 .groups
-                .poll_topics_for_client(address, poll, patterns, &may_read);
+                .poll_topics_for_client(address, poll, patterns, &may_read, order);
             let mut polled = self.as_tenant(polled).await?;
             polled.assignment = polled.assignment.map(|it| self.visible_assignment(it));
             Ok(polled)
@@ -76,12 +77,12 @@ impl Client {
         topics: TopicSet,
     ) -> Call<'_, Assignment, GroupError> {
         let granted = self.authorize_member(&subscribe.group, topics.names());
-        call(granted, |services| async move {
+        call_in_order(granted, |services, order| async move {
             let patterns = self.patterns_in(&topics)?;
             let may_read = self.may_read();
             let joined = services
                 .groups
-                .subscribe_for_client(subscribe, &topics, patterns, &may_read);
+                .subscribe_for_client(subscribe, &topics, patterns, &may_read, order);
             Ok(self.visible_assignment(self.as_tenant(joined).await?))
         })
     }

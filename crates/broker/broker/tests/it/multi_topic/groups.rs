@@ -414,3 +414,15 @@ async fn a_leave_is_not_undone_by_a_request_that_it_has_overtaken() {
         client.group_unsubscribe(&group, "one").await.unwrap();
     }
 }
+
+/// A door creates the future of a poll, and then checks its connection. The leave can arrive in between.
+#[tokio::test(start_paused = true)]
+async fn a_leave_overrules_a_poll_that_has_not_started_to_run() {
+    let (_hub, nodes, name) = Hub::with_coordinators(2, 2).await;
+    let client: &Client = &nodes[0].broker;
+
+    let poll = client.group_poll(group_poll(&name, "one"), None);
+    assert_code!(client.group_unsubscribe("g", "one").await, "not_a_member");
+
+    assert_code!(poll.await, "not_a_member");
+}
