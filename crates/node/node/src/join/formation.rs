@@ -162,7 +162,7 @@ impl ClusterFormation {
             Input::Responded(from, response) => self.on_response(from, response),
             Input::Silent(from, why) => self.on_silence(&from, PeerState::Silence(why)),
             Input::PeerPortClosed(from, why) => {
-                self.on_silence(&from, PeerState::ClosedPeerPort(why))
+                self.on_silence(&from, PeerState::ClosedPeerPort(why));
             }
             Input::Refused(from, why) => self.on_silence(&from, PeerState::Refusal(why)),
             Input::Probed(request) => self.on_probe(request),
