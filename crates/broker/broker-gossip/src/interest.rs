@@ -6,6 +6,7 @@
 //! change during a network partition. That log lists gossip topics by id. Explicit subscriptions originate in the
 //! node's profile, which lists topics of either mode by name.
 
+mod arrivals;
 mod listing;
 mod on_demand;
 mod rebuilding;
@@ -28,6 +29,7 @@ use sorted::{SortedMap, SortedSet};
 use tokio::sync::Notify;
 use tokio::time::sleep;
 
+use self::arrivals::ArrivalLog;
 pub use self::record::reread;
 use self::record::{SubscriptionReason, Subscriptions};
 use super::Gossip;
@@ -88,7 +90,9 @@ impl SubscriptionTable {
 
 impl Gossip {
     pub async fn exchange_subscriptions(self: Arc<Self>, mut stopped: RevisionWatcher) {
+        let mut arrivals = ArrivalLog::new();
         loop {
+            self.log_arrivals(&mut arrivals);
             Box::pin(self.track_topics()).await;
             self.sync_subscriptions().await;
             let delivered = Box::pin(self.deliver_pending());
