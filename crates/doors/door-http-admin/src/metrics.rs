@@ -43,6 +43,7 @@ async fn metrics(door: Door, headers: HeaderMap, groups: Arc<GroupMetricsCache>)
     let format = format::wanted(&headers);
     let mut page = MetricsPage::new(format != format::PLAIN).for_reader(door.client());
     clients(&mut page, &door);
+    local_topics(&mut page, &monitor);
     publishers(&mut page, &monitor);
     scheduled(&mut page, &monitor);
     transactions::write(&mut page, &monitor.transactions(), door.client());
@@ -75,6 +76,14 @@ fn clients(page: &mut MetricsPage, door: &Door) {
         .value(door.listener().clients_cut_off());
     page.gauge("http_connections", "Connections open")
         .value(door.listener().connections());
+}
+
+fn local_topics(page: &mut MetricsPage, monitor: &ClusterMonitor) {
+    let help = "Partitions that this node leads, of each topic that it stores";
+    page.gauge("topic_partitions_led", help);
+    for (topic, led) in monitor.local_topics(SERIES_MAX) {
+        page.labelled(&[("topic", &topic)], led);
+    }
 }
 
 fn publishers(page: &mut MetricsPage, monitor: &ClusterMonitor) {

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use broker::environment::{ClusterOverview, Liveness};
+use broker::environment::{ClusterOverview, Liveness, NodeOverview};
 use broker::{ClusterMonitor, NodeHealth, StoreCondition};
 
 use super::page::MetricsPage;
 
-/// Maximum cluster size in which each node exports the disk metrics of all nodes.
+/// Maximum cluster size in which each node exports the state and the disk metrics of all nodes.
 const NODES_SHOWN_MAX: usize = 32;
 
 type Extractor = fn(&NodeHealth) -> Option<u64>;
@@ -49,7 +49,9 @@ pub(super) fn write(page: &mut MetricsPage, monitor: &ClusterMonitor) {
         page.labelled(&[("liveness", &liveness.as_str())], nodes.count());
     }
 
-    disks(page, monitor, &overview);
+    let shown = shown_nodes(&overview);
+    members(page, monitor, &shown);
+    disks(page, monitor, &shown);
     edges(page, monitor, &overview);
 
     let is_controller = overview.controller == Some(overview.me);
@@ -70,20 +72,35 @@ pub(super) fn write(page: &mut MetricsPage, monitor: &ClusterMonitor) {
         .value(if millis < 0 { -ahead } else { ahead });
 }
 
-fn disks(page: &mut MetricsPage, monitor: &ClusterMonitor, overview: &ClusterOverview) {
-    // In a large cluster each node exports only its own disk metrics, to limit the number of series. Edge nodes are the
-    // exception: they are often offline and rarely scraped, so the other nodes always export their disk metrics.
-    let is_small = overview
-        .nodes
-        .iter()
-        .filter(|it| !it.registered.is_edge())
-        .count()
-        <= NODES_SHOWN_MAX;
-    let shown = overview
-        .nodes
-        .iter()
-        .filter(|it| is_small || it.id == overview.me || it.registered.is_edge());
-    let ids = shown.map(|node| node.id);
+/// Returns the nodes that get series of their own.
+///
+/// In a large cluster each hub exports only itself, to limit the number of series. Edge nodes are often offline and
+/// rarely scraped, so the other nodes always export them.
+fn shown_nodes(overview: &ClusterOverview) -> Vec<&NodeOverview> {
+    let hubs = overview.nodes.iter().filter(|it| !it.registered.is_edge());
+    let is_small = hubs.count() <= NODES_SHOWN_MAX;
+    let is_shown = |it: &&NodeOverview| is_small || it.id == overview.me || it.registered.is_edge();
+    overview.nodes.iter().filter(is_shown).collect()
+}
+
+fn members(page: &mut MetricsPage, monitor: &ClusterMonitor, nodes: &[&NodeOverview]) {
+    let names = monitor.node_names();
+    page.gauge(
+        "cluster_member_alive",
+        "Whether this node sees a member of its cluster as alive",
+    );
+    for node in nodes {
+        let name = names.of(node.id).unwrap_or_default();
+        let address = &node.registered.addresses.http;
+        page.labelled(
+            &[("node", &node.id), ("name", &name), ("address", address)],
+            u8::from(node.liveness == Liveness::Alive),
+        );
+    }
+}
+
+fn disks(page: &mut MetricsPage, monitor: &ClusterMonitor, nodes: &[&NodeOverview]) {
+    let ids = nodes.iter().map(|node| node.id);
     let known = Vec::from_iter(ids.filter_map(|id| Some((id, monitor.health_of(id)?))));
     for (name, help, extract) in DISK_METRICS {
         page.gauge(name, help);
