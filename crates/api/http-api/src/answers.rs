@@ -267,6 +267,9 @@ pub struct SubscriptionAnswer {
     /// The node's name, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
+    /// Advice for a person, who may expect a subscription to show messages.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hint: Option<String>,
 }
 
 /// The response to `GET /subscribers`.

@@ -129,6 +129,9 @@ pub fn explained(text: &[u8], error: &serde_json::Error) -> String {
         let place = fault.valid_up_to() + 1;
         return format!("byte {place} is not UTF-8: JSON is saved and sent as UTF-8");
     }
+    if text.trim_ascii().is_empty() {
+        return "it is empty: write a JSON object".to_owned();
+    }
     if error.is_syntax() && is_form(text) {
         return r#"this is a form, not JSON: write an object, as in {"topic":"news","message":"hello"}"#.to_owned();
     }
@@ -190,11 +193,17 @@ pub fn plain_words(mut message: String) -> String {
     }
 }
 
-/// Returns a hint if the syntax error comes from JavaScript, Python or Markdown notation.
+/// Returns a hint if the syntax error comes from a shell, or from JavaScript, Python or Markdown notation.
 fn syntax_hint(text: &[u8], error: &serde_json::Error) -> Option<&'static str> {
     let rest = text.get(position(text, error)?.checked_sub(1)?..)?;
     let begins = |words: &[&str]| words.iter().any(|word| rest.starts_with(word.as_bytes()));
-    if begins(&["//", "/*", "#"]) {
+    let message = error.to_string();
+    let is_about = |causes: &[&str]| causes.iter().any(|it| message.starts_with(it));
+    let is_in_word = rest.first().is_some_and(u8::is_ascii_alphabetic);
+
+    if is_about(&["control character"]) {
+        Some("JSON writes a line break in a text as \\n, and a tab as \\t: replace the character")
+    } else if begins(&["//", "/*", "#"]) {
         Some("JSON has no comments: remove the one")
     } else if begins(&[
         "'", "\u{2018}", "\u{2019}", "\u{201c}", "\u{201d}", "\u{201e}",
@@ -204,6 +213,11 @@ fn syntax_hint(text: &[u8], error: &serde_json::Error) -> Option<&'static str> {
         Some("JSON stands alone: remove the Markdown around it,")
     } else if begins(&["None", "True", "False", "NaN", "undefined"]) {
         Some("JSON writes null, true and false: replace the word")
+    } else if is_in_word && is_about(&["key must be", "expected value", "expected ident"]) {
+        Some(
+            "JSON puts names and texts in double quotes, which a shell keeps only inside single ones, as in \
+             '{\"topic\":\"news\"}': quote the word",
+        )
     } else {
         None
     }
@@ -308,6 +322,11 @@ mod tests {
             "{\"name\":\"t\",}",
             "{\"name\":\"t\"",
             "```json\n{}\n```",
+            "{name:t}",
+            "{\"name\":orders}",
+            "name:t",
+            "{\"name\":\"a\nb\"}",
+            " \n",
         ];
         let errors =
             topics.map(|text| read_json::<CreateTopicRequest>(text.as_bytes()).unwrap_err());
@@ -325,7 +344,12 @@ mod tests {
             JSON writes null, true and false: replace the word at line 1 column 9
             trailing comma at line 1 column 13
             EOF while parsing an object at line 1 column 11
-            JSON stands alone: remove the Markdown around it, at line 1 column 1"#]].assert_eq(&errors.join("\n"));
+            JSON stands alone: remove the Markdown around it, at line 1 column 1
+            JSON puts names and texts in double quotes, which a shell keeps only inside single ones, as in '{"topic":"news"}': quote the word at line 1 column 2
+            JSON puts names and texts in double quotes, which a shell keeps only inside single ones, as in '{"topic":"news"}': quote the word at line 1 column 9
+            JSON puts names and texts in double quotes, which a shell keeps only inside single ones, as in '{"topic":"news"}': quote the word at line 1 column 2
+            JSON writes a line break in a text as \n, and a tab as \t: replace the character at line 2 column 0
+            it is empty: write a JSON object"#]].assert_eq(&errors.join("\n"));
         let latin = read_json::<CreateTopicRequest>(b"{\"name\":\"\xfc\"}").unwrap_err();
         assert!(latin.starts_with("byte 10 is not UTF-8"), "{latin}");
         let broker = read_json::<BrokerEntry>(br#"{"id":{}}"#).unwrap_err();

@@ -322,6 +322,9 @@ pub struct PollAnswer<'a> {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[serde(deserialize_with = "optional_assignment")]
     pub assignment: Option<BTreeMap<String, Vec<u32>>>,
+    /// Advice for a person, if a poll has started at the end and got no record.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hint: Option<String>,
 }
 
 /// The first line of the response to `GET /topics/{topic}/batches`. The record batches follow this line, in the order

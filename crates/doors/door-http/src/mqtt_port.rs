@@ -15,6 +15,7 @@ use futures_util::future::{BoxFuture, ready};
 use listener::LimitError;
 use listener_http::websocket::BinaryService;
 use listener_http::{Connection, Handler};
+use model::ErrorCode;
 
 use crate::error::HttpError;
 use crate::hosts::AllowedHosts;
@@ -58,6 +59,10 @@ impl Handler for MqttPort {
 
 impl MqttPort {
     fn upgrade(&self, request: &mut Parts, from: &Arc<Connection>) -> Result<Response, HttpError> {
+        if !request.headers.contains_key(header::SEC_WEBSOCKET_KEY) {
+            let why = "this port is for MQTT, also over WebSocket; send HTTP requests to the client port, 7070 by default";
+            return Err(HttpError::new(ErrorCode::WebsocketRequired, why));
+        }
         if let Err(refusal) = self.check_page(request, from) {
             if self.door.client().login_mode() == LoginMode::Off {
                 return Err(refusal);

@@ -26,6 +26,10 @@ use crate::keyed::KeyedRead;
 use crate::paced;
 use crate::reply::{self, Reply};
 
+/// The advice for a reader that starts at the end, and so may miss the message that its user has just published.
+pub(crate) const START_HINT: &str =
+    "only new messages are delivered; add from=earliest for older ones too";
+
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -281,10 +285,11 @@ async fn wait(door: &Door, reader: &Reader, poll: PollRequest, options: ReadOpti
     let topic = poll.topic.clone();
     let read = ReaderTopics::One(&topic, poll.partitions.as_deref());
     let _memory = door.reserve_reader(read, None).await?;
+    let starts_at_end = matches!(poll.start, ReadStart::Latest);
     let polled = door.client().poll(options.request(door, poll));
     reader.connection.allow_parking();
     let polled = door.wait_for_records(polled).await??;
-    respond(door, topic, polled, None)
+    respond(door, topic, polled, None, starts_at_end)
 }
 
 async fn wait_keyed(
@@ -299,6 +304,7 @@ async fn wait_keyed(
     let _memory = door
         .reserve_reader(ReaderTopics::One(&topic, partitions), None)
         .await?;
+    let starts_at_end = matches!(poll.start, ReadStart::Latest);
     poll.start = keyed.start(door, &topic, partitions, poll.start).await?;
     let polled = match &keyed.filter {
         Some(filter) => door.poll_filtered(poll, options, filter),
@@ -306,7 +312,7 @@ async fn wait_keyed(
     };
     reader.connection.allow_parking();
     let polled = door.wait_for_records(polled).await??;
-    respond(door, topic, polled, None)
+    respond(door, topic, polled, None, starts_at_end)
 }
 
 async fn wait_in_group(
@@ -324,7 +330,13 @@ async fn wait_in_group(
     let answered = Box::pin(reader.connection.unless_abandoned(answered));
     reader.connection.allow_parking();
     let answered = door.wait_for_records(answered).await??;
-    respond(door, topic, answered.polled, Some(&answered.assignment))
+    respond(
+        door,
+        topic,
+        answered.polled,
+        Some(&answered.assignment),
+        false,
+    )
 }
 
 fn respond(
@@ -332,7 +344,9 @@ fn respond(
     topic: TopicName,
     mut polled: PollResponse,
     given: Option<&broker::Assignment>,
+    starts_at_end: bool,
 ) -> Result<Response, HttpError> {
+    let hint = (starts_at_end && polled.records.is_empty()).then(|| START_HINT.to_owned());
     let from = given.map(|_| polled.start().encode());
     let large = paced::if_large(&mut polled.records);
     let answer = PollAnswer {
@@ -345,6 +359,7 @@ fn respond(
         topic_ids: None,
         generation: given.map(|given| given.generation),
         assignment: given.map(assignment),
+        hint,
     };
     match large {
         Some(records) => paced::poll(door, topic, polled.cursor.topic(), records, &answer),

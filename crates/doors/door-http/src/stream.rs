@@ -25,7 +25,7 @@ use crate::event_source::{EVENTS, accepts_only_events};
 use crate::follow::{FollowQuery, follow};
 use crate::input::{Params, Reader, TopicsParam};
 use crate::paced::{PacedResponse, RecordsLostError};
-use crate::poll::multi_topic;
+use crate::poll::{START_HINT, multi_topic};
 use crate::record_text::WHOLE_BYTES_MAX;
 use crate::reply::{self, Reply};
 
@@ -69,11 +69,13 @@ pub(crate) async fn stream(
             TopicSelection::Several(topics) => reader.check_named_stored_locally(&door, topics)?,
         }
 
+        let starts_at_end = query.cursor.is_none() && query.from.is_none();
         let subscription = follow(&door, topics, query).await?;
         let client = StreamClient {
             door,
             connection: reader.connection,
             is_event_source,
+            starts_at_end,
         };
         let begin = StreamState::Begin(client, subscription);
         let body = Body::from_stream(Box::pin(stream::unfold(begin, step)));
@@ -101,6 +103,8 @@ struct StreamClient {
     /// True for a browser's `EventSource`. It passes an id to its script only as part of an event, so its stream begins
     /// with an empty `unavailable` event.
     is_event_source: bool,
+    /// True if the request names no start. The stream then says so in a comment, for a person who reads it with curl.
+    starts_at_end: bool,
 }
 
 impl StreamClient {
@@ -120,7 +124,12 @@ async fn step(mut step: StreamState) -> Option<(Result<Bytes, RecordsLostError>,
     loop {
         let (block, next) = match step {
             StreamState::Begin(client, subscription) => {
-                let head = format!("retry: {RETRY_MS}\nid: {}\n\n", subscription.cursor_text());
+                let mut head = format!("retry: {RETRY_MS}\nid: {}\n", subscription.cursor_text());
+                if client.starts_at_end {
+                    head.extend([": ", START_HINT, "\n"]);
+                }
+                head.push('\n');
+
                 let mut head = head.into_bytes();
                 if client.is_event_source {
                     event(&mut head, "unavailable", None, &unavailable_frame(&[]));

@@ -8,6 +8,8 @@ use crate::door::Door;
 use crate::input::NoQuery;
 use crate::reply::{self, Reply};
 
+const HINT: &str = "this subscribes a node, and shows no messages; read them with GET /topics/{topic}/stream or GET /poll";
+
 pub(crate) async fn list(door: Door, _: NoQuery) -> Reply {
     let node_names = node_names(door.client());
     let topics = door.client().subscribers().into_iter().map(|found| {
@@ -44,6 +46,7 @@ pub(crate) async fn change(
         name: client.node_names().of(node).map(str::to_owned),
         topics: names(topics),
         subscribed: is_on,
+        hint: is_on.then(|| HINT.to_owned()),
     })
 }
 

@@ -28,6 +28,8 @@ pub enum CloseReason {
         "the request has {bytes} bytes, and at most {max} are allowed; check that the client's security.protocol fits this port, or send smaller requests"
     )]
     RequestSize { bytes: i32, max: usize },
+    #[error("it is an HTTP request, which belongs on the client port")]
+    Http,
     #[error("the request ends within its header")]
     ShortHeader,
     #[error("API {key} is not served in version {version}")]

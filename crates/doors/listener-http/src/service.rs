@@ -137,7 +137,8 @@ async fn serve_protocol(
         Protocol::Http1 => http1::serve(socket, handler, reuse).await,
         Protocol::Http2 => http2::serve(socket, handler, reuse).await,
         Protocol::Tls => {
-            tracing::debug!("refused TLS, because the node has no certificate");
+            let connection = &socket.connection;
+            connection.listener.report_unexpected_tls(connection.client);
             let _ = socket.write_all(TLS_REFUSAL).await;
             let _ = socket.shutdown().await;
         }

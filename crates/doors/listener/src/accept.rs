@@ -213,6 +213,13 @@ impl Listener {
         &self.0.failed_handshakes
     }
 
+    /// Logs that a client has tried TLS, which this listener does not offer. The client sees only a failed handshake.
+    pub fn report_unexpected_tls(&self, client: SocketAddr) {
+        if self.failed_handshakes().admit() {
+            tracing::info!(%client, "a client tried TLS, but this node has no --tls-cert; use http:// instead of https://");
+        }
+    }
+
     pub(crate) fn count_cut_off(&self) {
         self.0.cut_off.fetch_add(1, Ordering::Relaxed);
     }

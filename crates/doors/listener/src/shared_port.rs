@@ -20,7 +20,8 @@ use crate::{ClientKinds, Connection, LimitError, Service, Stream, TLS_HANDSHAKE}
 const BINARY_FIRST_BYTE_MAX: u8 = 2;
 /// The first byte of MQTT's CONNECT packet.
 const MQTT_CONNECT: u8 = 0x10;
-const HTTP_GET: u8 = b'G';
+/// The first letters of GET, POST, PUT, PATCH, DELETE and HEAD.
+const HTTP_METHODS: [u8; 4] = *b"GPDH";
 /// The time within which a connection that exceeds the connection limit must send its first byte.
 const OVER_LIMIT_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -55,7 +56,7 @@ impl<T: Service, B: Service, M: Service> SharedPort<T, B, M> {
         })
     }
 
-    /// Returns the service for an MQTT port. Connections that begin like a WebSocket handshake go to `upgrades`, and
+    /// Returns the service for an MQTT port. Connections that begin like an HTTP request go to `upgrades`, and
     /// all others go to the MQTT service.
     pub fn for_mqtt(&self, upgrades: Arc<T>) -> Arc<Self> {
         Arc::new(Self {
@@ -66,9 +67,9 @@ impl<T: Service, B: Service, M: Service> SharedPort<T, B, M> {
         })
     }
 
-    const fn branch(&self, first: u8) -> DetectedProtocol {
+    fn branch(&self, first: u8) -> DetectedProtocol {
         match first {
-            HTTP_GET => DetectedProtocol::Text,
+            _ if HTTP_METHODS.contains(&first) => DetectedProtocol::Text,
             _ if self.is_for_mqtt => DetectedProtocol::Mqtt,
             ..=BINARY_FIRST_BYTE_MAX => DetectedProtocol::Binary,
             MQTT_CONNECT => DetectedProtocol::Mqtt,

@@ -35,6 +35,7 @@ pub(super) async fn poll(
     let _memory = door.reserve_reader(read, member).await?;
 
     let has_ids = query.topic_ids == Some(true);
+    let starts_at_end = query.group.is_none() && query.cursor.is_none() && query.from.is_none();
     let polled = if query.group.is_some() {
         reader.refuse_link("a browser reads for a group with POST /poll")?;
         let poll = group_poll(door, topics, query)?;
@@ -52,17 +53,15 @@ pub(super) async fn poll(
 
         reader.check_named_stored_locally(door, &poll.topics)?;
         if let Some(keyed) = keyed {
-            return respond(
-                door,
-                Box::pin(wait_keyed(door, reader, poll, keyed)).await?,
-                has_ids,
-            );
+            let polled = Box::pin(wait_keyed(door, reader, poll, keyed)).await?;
+            return respond(door, polled, has_ids, starts_at_end);
         }
         client.poll_topics(poll)
     };
 
     reader.connection.allow_parking();
-    respond(door, door.wait_for_records(polled).await??, has_ids)
+    let polled = door.wait_for_records(polled).await??;
+    respond(door, polled, has_ids, starts_at_end)
 }
 
 async fn wait_keyed(
@@ -161,7 +160,8 @@ fn group_poll(
     })
 }
 
-fn respond(door: &Door, polled: MultiPollResponse, has_ids: bool) -> Reply {
+fn respond(door: &Door, polled: MultiPollResponse, has_ids: bool, starts_at_end: bool) -> Reply {
+    let is_empty = polled.topics.iter().all(|it| it.records.is_empty());
     let given = polled.assignment.as_ref();
     let mut answer = PollAnswer {
         snapshot: false,
@@ -173,6 +173,7 @@ fn respond(door: &Door, polled: MultiPollResponse, has_ids: bool) -> Reply {
         topic_ids: has_ids.then(BTreeMap::new),
         generation: given.map(|given| given.generation),
         assignment: given.map(assignment),
+        hint: (starts_at_end && is_empty).then(|| super::START_HINT.to_owned()),
     };
     if let Some(ids) = &mut answer.topic_ids {
         for (name, id) in &polled.ids {

@@ -26,6 +26,8 @@ const FIRST_ALLOCATION_BYTES_MAX: usize = 16 << 10;
 /// The higher allocation limit for a frame that holds one of the door's preallocation permits. Such a frame does not
 /// have to be copied as its bytes arrive.
 const PREALLOCATION_BYTES_MAX: usize = 2 << 20;
+/// The first four bytes of HTTP requests. As a length, each is far above the limit.
+const HTTP_METHODS: [&[u8; 4]; 6] = [b"GET ", b"POST", b"PUT ", b"PATC", b"DELE", b"HEAD"];
 
 pub(super) struct Receiver<'a> {
     kafka: &'a KafkaDoor,
@@ -134,6 +136,9 @@ impl<'a> Receiver<'a> {
         let bytes = timeout(limits.header_timeout, self.reader.read_i32())
             .await
             .map_err(|_| LimitError::BodyTimeout)??;
+        if HTTP_METHODS.contains(&&bytes.to_be_bytes()) {
+            return Err(CloseReason::Http);
+        }
         let length = usize::try_from(bytes)
             .ok()
             .filter(|length| *length <= max)
