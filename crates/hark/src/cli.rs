@@ -76,6 +76,8 @@ pub(crate) enum Command {
     #[command(aliases = ["start", "run"])]
     Serve(Box<serve::ServeOptions>),
     /// Create the certificates and the key that protect a cluster and its clients.
+    ///
+    /// Without options, writes one secret file for all nodes, which each takes with --join.
     Init(init::InitArgs),
     /// Run a service that helps nodes find each other.
     Discovery(discovery::DiscoveryArgs),

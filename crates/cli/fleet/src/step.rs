@@ -92,9 +92,10 @@ impl Step {
         match self {
             Self::Status => "step_status".to_owned(),
             Self::Survey => "step_survey".to_owned(),
-            Self::Invite(all) => all.get(&host.name).map_or_else(String::new, |it| {
-                format!("step_invite {} {}", it.id, quoted(&it.text()))
-            }),
+            Self::Invite(all) => all
+                .get(&host.name)
+                .and_then(|it| Some(format!("step_invite {} {}", it.id?, quoted(&it.text()))))
+                .unwrap_or_default(),
             Self::Start => "step_start".to_owned(),
             Self::Wait(time) => format!("step_wait {}", time.0.as_secs()),
             Self::Stop => "step_stop".to_owned(),

@@ -119,7 +119,11 @@ fn single_message(args: &PublishArgs) -> Outcome<Option<Bytes>> {
             None
         }
         _ if args.csv => None,
-        (Some(path), _) => Some(read_whole(path)?),
+        (Some(path), _) => {
+            let message = read_whole(path)?;
+            warn_if_csv(path);
+            Some(message)
+        }
         (None, None) if stdin().is_terminal() => Some(prompt("Message:")?.into()),
         (None, given) => given
             .clone()
@@ -137,6 +141,13 @@ fn warn_if_file(message: &str) {
         note(&format!(
             "hark: warning: the message is the name {file}, not that file; add --file {file} for its contents, and --csv for its rows"
         ));
+    }
+}
+
+fn warn_if_csv(path: &Path) {
+    let extension = path.extension().unwrap_or_default();
+    if extension.eq_ignore_ascii_case("csv") || extension.eq_ignore_ascii_case("tsv") {
+        note("hark: the whole file is one message; add --csv for a message for each row");
     }
 }
 

@@ -17,7 +17,7 @@ use terminal::text::{ID_DIGITS_MIN, quoted};
 use crate::plan::NODE_NAME_DEFAULT;
 
 const CLUSTER_DIGITS: usize = 8;
-const PAIR_WARNING: &str = "this cluster has two nodes, and only one votes. If that one fails, topics in leader mode accept \
+const PAIR_WARNING: &str = "in a cluster of two nodes, only one votes. If that one fails, topics in leader mode accept \
     nothing until it returns. To survive the failure of either node, add a third one, or start both with --default-mode gossip";
 
 /// The node's addresses and state. The field names are the keys of the JSON output.
@@ -60,9 +60,12 @@ pub(crate) struct Banner {
     /// The CA file with which clients can verify the node's certificate, if it is known.
     #[serde(skip)]
     authority: Option<PathBuf>,
-    /// True if new topics are in leader mode, and the configured peers do not show that a third node will join.
+    /// True if new topics are in leader mode, and this node is no edge node.
     #[serde(skip)]
-    warns_of_pair: bool,
+    needs_majority: bool,
+    /// The number of other nodes in the configured peers, which may not have joined yet.
+    #[serde(skip)]
+    other_peers: usize,
 }
 
 impl Banner {
@@ -102,9 +105,8 @@ impl Banner {
             peer: (!plan.cluster.is_edge).then(|| own.addresses.peer.clone()),
             protected: plan.cluster.directory.is_some(),
             authority: plan.access.authority.clone(),
-            warns_of_pair: plan.broker.default_mode == Mode::Leader
-                && !plan.cluster.is_edge
-                && other_peers(plan, own) <= 1,
+            needs_majority: plan.broker.default_mode == Mode::Leader && !plan.cluster.is_edge,
+            other_peers: other_peers(plan, own),
         }
     }
 
@@ -125,7 +127,8 @@ impl Banner {
                 login,
                 mut warnings,
             } => {
-                if hubs == 2 && self.warns_of_pair {
+                let expected_hubs = hubs.max(self.other_peers + 1);
+                if self.needs_majority && expected_hubs == 2 {
                     warnings.push(PAIR_WARNING.to_owned());
                 }
                 self.entry = entry;
@@ -323,7 +326,8 @@ mod tests {
             peer: Some("127.0.0.1:7946".to_owned()),
             protected: false,
             authority: None,
-            warns_of_pair: false,
+            needs_majority: false,
+            other_peers: 0,
         }
     }
 

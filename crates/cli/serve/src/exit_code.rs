@@ -13,7 +13,7 @@ use seglog::StoreError;
 use terminal::exit::{Exit, Failure};
 use terminal::text::quoted;
 
-use crate::invitation::FOLDER;
+use crate::invitation::has_accepted_personal;
 use crate::plan::with_passphrase_advice;
 
 /// Converts a node's error to an exit code and a message. The shipped systemd unit restarts the node after every
@@ -116,7 +116,7 @@ const fn store_exit(error: &StoreError) -> Exit {
 /// that holds records.
 pub(crate) fn with_export(error: StartError, data: &Path, key_file: Option<&Path>) -> Failure {
     let is_at_risk = invites_wipe(&error) && data.join("hark.db").is_file();
-    let invited = of_invited_node(&error).filter(|_| data.join(FOLDER).is_dir());
+    let invited = of_invited_node(&error).filter(|_| has_accepted_personal(data));
     let mut failure = invited.unwrap_or_else(|| failure(error));
     if is_at_risk {
         let keys = key_file.map(|file| format!(" --encryption-key-file {}", shell_path(file)));

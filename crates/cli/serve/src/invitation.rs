@@ -1,10 +1,14 @@
 //! Accepts an invitation, and reads its settings again at later starts.
 //!
-//! An invitation is a file from `hark node invite` with the certificates and settings that a node needs to join a
-//! cluster. It is unpacked into a draft folder and validated as with `--check`. The draft becomes the folder
-//! `invitation/` of the data directory only if it is valid, so a refused invitation changes no settings. The key for
-//! encryption at rest is never unpacked, because it must not be stored with the records.
+//! An invitation is a file with the certificates that a node needs to join a cluster. A *personal* one, from
+//! `hark node invite`, also has the node's id and settings. A *shared* one, from `hark init`, serves all nodes, which
+//! take their ids and peers from their options.
+//!
+//! The file is unpacked into a draft folder and validated as with `--check`. The draft becomes the folder `invitation/`
+//! of the data directory only if it is valid, so a refused invitation changes no settings. The key for encryption at
+//! rest is never unpacked, because it must not be stored with the records.
 
+mod address;
 pub(crate) mod own;
 mod stored;
 
@@ -26,9 +30,9 @@ use terminal::output::note;
 use terminal::text::quoted;
 use user_input::invitation::Invitation;
 
-pub use self::stored::address_towards;
-pub(crate) use self::stored::keep_address;
+pub use self::address::address_towards;
 use self::stored::{SETTINGS_FILE, SettingsFiles};
+pub(crate) use self::stored::{has_accepted_personal, keep_address};
 use crate::data_directory::create_directory;
 use crate::exit_code::{failure, of_invited_node};
 use crate::plan::{KeyVariables, plan};
@@ -76,10 +80,40 @@ pub(crate) async fn accept(given: &ServeOptions) -> Outcome {
              the encryption key from it"
         ),
         None => format!(
-            "hark: accepted the invitation. Later starts need no --join, so you can delete {shown}"
+            "hark: accepted the invitation. Once this node has joined, it needs no --join, and you can delete {shown}"
         ),
     });
     Ok(())
+}
+
+/// Returns true if the node has a personal invitation, which names its cluster.
+pub(crate) fn has_personal(given: &ServeOptions) -> bool {
+    match offered(given) {
+        Some(invitation) => invitation.id.is_some(),
+        None => has_accepted_personal(&given.data_directory()),
+    }
+}
+
+/// Warns if the node has found another cluster at its peers' addresses than the one that has invited it.
+///
+/// This is no error, because the invitations of a fleet remain valid when its cluster is founded again.
+pub(crate) fn warn_of_other_cluster(given: &ServeOptions, member: Member) {
+    let invited_to = offered(given).as_ref().and_then(cluster_of);
+    if invited_to.is_some_and(|it| member.cluster.lineage(it) == ClusterLineage::Unrelated) {
+        note(
+            "hark: warning: the invitation is from another cluster than the one that this node has joined. That cluster \
+             was probably created again, so its settings may have changed; `hark node invite --id ID` renews the invitation",
+        );
+    }
+}
+
+/// Returns the invitation of `--join`, if it can be read.
+fn offered(given: &ServeOptions) -> Option<Invitation> {
+    Invitation::read(given.join.as_deref()?).ok()
+}
+
+fn cluster_of(invitation: &Invitation) -> Option<ClusterId> {
+    invitation.cluster.as_ref()?.parse().ok()
 }
 
 /// Reads the file of `--join`. Returns `None` if the data directory has accepted it before.
@@ -96,7 +130,7 @@ pub(crate) fn unaccepted(given: &ServeOptions) -> Outcome<Option<(PathBuf, Invit
     }
     let invitation = Invitation::read(path).map_err(|why| {
         let advice = if is_missing {
-            "; --join takes the file of `hark node invite`, and --peers takes addresses"
+            "; --join takes the file of `hark node invite` or `hark init`, and --peers takes addresses"
         } else {
             ""
         };
@@ -120,16 +154,19 @@ async fn read_member(data: &Path) -> Outcome<Option<Member>> {
     }
 }
 
-/// Fails unless the invitation is for the same cluster and node id as the data directory. A directory that already
-/// belongs to a node accepts only a new invitation for that same node.
+/// Fails unless the invitation fits a data directory that already belongs to a node. A personal invitation must be for
+/// that same node. A shared one must not replace a personal one, whose settings would be lost.
 fn check_member(invitation: &Invitation, member: Member, data: &Path) -> Outcome {
-    let cluster = invitation.cluster.as_ref();
-    let cluster = cluster.and_then(|it| it.parse::<ClusterId>().ok());
     let id = member.raft_id.node();
-    let owner = match cluster.map(|it| member.cluster.lineage(it)) {
-        None | Some(ClusterLineage::Unrelated) => "another cluster than the invitation".to_owned(),
-        Some(_) if id == NodeId(invitation.id) => return Ok(()),
-        Some(_) => format!("node {id}, and the invitation to node {}", invitation.id),
+    let lineage = cluster_of(invitation).map(|it| member.cluster.lineage(it));
+    let owner = match (invitation.id, lineage) {
+        (None, _) if !has_accepted_personal(data) => return Ok(()),
+        (None, _) => format!("node {id}, which has an invitation of its own"),
+        (Some(_), None | Some(ClusterLineage::Unrelated)) => {
+            "another cluster than the invitation".to_owned()
+        }
+        (Some(invited), Some(_)) if id == NodeId(invited) => return Ok(()),
+        (Some(invited), Some(_)) => format!("node {id}, and the invitation to node {invited}"),
     };
     Err(Failure::refused(format!(
         "the data directory {} belongs to {owner}; choose an empty one with --data, or delete its messages with \

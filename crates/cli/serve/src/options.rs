@@ -187,8 +187,8 @@ pub struct ServeOptions {
     /// Time that a new group waits for more members [default: 200ms].
     #[arg(help_heading = TOPICS, long, env = "HARK_REBALANCE_DELAY", value_name = "DURATION")]
     pub rebalance_delay: Option<Span>,
-    /// Join a cluster with this file from `hark node invite`. The data directory keeps its certificate
-    /// and settings, so later starts do not need it.
+    /// Join a cluster with this file from `hark node invite` or `hark init`. The data directory keeps its
+    /// certificate and settings, so later starts do not need it.
     #[arg(help_heading = CLUSTER, long, env = "HARK_JOIN", value_name = "FILE")]
     pub join: Option<PathBuf>,
     /// Id of this node: decimal (3), binary (011, 0b11), or its name in the peers file
@@ -313,6 +313,7 @@ impl ServeOptions {
         for (retention, name) in retentions {
             retention.inspect(|it| it.warn_if_unclear(name));
         }
+        self.retention_bytes.inspect(|it| it.warn_if_tiny());
     }
 
     pub fn data_directory(&self) -> PathBuf {

@@ -20,6 +20,7 @@ use terminal::units::Span;
 use user_input::mode::ModeArg;
 use user_input::peers_file;
 
+pub(crate) use self::cluster::discovery;
 #[cfg(test)]
 pub(crate) use self::keys::KEY_VARIABLE;
 pub use self::keys::storage_keys;

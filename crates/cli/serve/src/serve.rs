@@ -14,7 +14,6 @@ use terminal::stop::StopSignal;
 use crate::banner::Banner;
 use crate::data_directory::{create_directory, mention_other_directory};
 use crate::exit_code::with_export;
-use crate::invitation::FOLDER;
 use crate::plan::{KeyVariables, plan};
 use crate::shorthands::usual_discovery;
 use crate::supervisor::supervise;
@@ -46,9 +45,8 @@ fn complete(given: &mut ServeOptions) -> Outcome {
     given.expand_shorthands(&variable)?;
 
     let has_broker_id = variable("BROKER_ID").is_some_and(|it| !it.trim().is_empty());
-    let is_invited = given.join.is_some() || given.data_directory().join(FOLDER).exists();
-    let knows_cluster = given.names_peers() || given.bootstrap || is_invited;
-    if has_broker_id && !knows_cluster {
+    let knows_cluster = given.names_peers() || given.bootstrap;
+    if has_broker_id && !knows_cluster && !invitation::has_personal(given) {
         node_runtime()?.block_on(given.find_discovery(&usual_discovery::ADDRESSES));
     } else if has_default_data {
         mention_other_directory(given);
@@ -136,6 +134,7 @@ async fn run_node(
     if let Err(why) = invitation::keep_address(given) {
         tracing::warn!(target: TARGET, why, "later starts need --advertise again");
     }
+    invitation::warn_of_other_cluster(given, node.member);
 
     let mut banner = Banner::new(plan, &node);
     let mut printed = Ok(());

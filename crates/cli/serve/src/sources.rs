@@ -43,6 +43,10 @@ impl SettingSources {
         }
     }
 
+    pub(crate) fn is_typed(&self, name: &str) -> bool {
+        self.typed.iter().any(|it| it == name)
+    }
+
     pub(crate) fn over(mut self, fallback: Self) -> Self {
         self.files.extend(fallback.files);
         self
@@ -70,8 +74,7 @@ impl SettingSources {
     /// line. If the user gave `--host` or `--port`, the message says "the client address" instead of `--http`.
     pub(crate) fn explain(&self, failure: Failure) -> Failure {
         let mut message = failure.message.clone();
-        let is_typed = |name: &str| self.typed.iter().any(|it| it == name);
-        if message.starts_with("--http ") && (is_typed("host") || is_typed("port")) {
+        if message.starts_with("--http ") && (self.is_typed("host") || self.is_typed("port")) {
             message.replace_range(.."--http".len(), "the client address");
         }
         for (name, source) in self.untyped() {
@@ -98,7 +101,7 @@ impl SettingSources {
         });
         let mut found = Vec::<(String, String)>::new();
         for (name, source) in variables.chain(keys) {
-            if !self.typed.contains(&name) && found.iter().all(|(known, _)| *known != name) {
+            if !self.is_typed(&name) && found.iter().all(|(known, _)| *known != name) {
                 found.push((name, source));
             }
         }

@@ -40,6 +40,8 @@ enum Scalar {
     Text(String),
 }
 
+/// A smaller number of up to four digits probably means megabytes or gigabytes.
+const RETAINED_BYTES_USUAL_MIN: u64 = 10_000;
 const SPANS: [(&str, u64); 5] = [
     ("ms", 1),
     ("s", 1_000),
@@ -95,6 +97,17 @@ impl FromStr for Retention {
         };
         let span = text.parse()?;
         Ok(Self { span, unclear_unit })
+    }
+}
+
+impl Size {
+    /// Warns if a limit on retained bytes is so small that its unit was probably forgotten.
+    pub fn warn_if_tiny(self) {
+        if self.0 < RETAINED_BYTES_USUAL_MIN {
+            note(&format!(
+                "hark: warning: retention-bytes is only {self}; for more, write MB or GB after the number"
+            ));
+        }
     }
 }
 

@@ -9,7 +9,10 @@ use toml::{Table, Value};
 
 use crate::hand_written;
 
-const FORMAT: i64 = 1;
+/// The format of an invitation for one node.
+const PERSONAL_FORMAT: i64 = 1;
+/// The format of an invitation that all nodes share. It has no `id`.
+const SHARED_FORMAT: i64 = 2;
 const BYTES_MAX: usize = 1 << 20;
 /// The names of the files that an invitation may contain. No other name is accepted, because the names are used as
 /// paths.
@@ -32,12 +35,15 @@ pub const OWN_REFUSAL: &str = "own.refusal";
 #[derive(Clone, PartialEq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Invitation {
-    /// The id in the node's certificate.
-    pub id: u16,
+    /// The id in the node's certificate, or `None` if all nodes share this invitation.
+    pub id: Option<u16>,
     /// The id of the cluster to join, or `None` if the invited nodes will create a new cluster.
     pub cluster: Option<String>,
     /// The key for encryption at rest, which no other node has.
     pub storage_key: Option<String>,
+    /// True if `advertise` in `serve` was detected, so that the node may replace it when its machine gets another address.
+    #[serde(default)]
+    pub is_address_found: bool,
     /// The node's settings, as in a settings file. A relative path names one of `files`.
     pub serve: Table,
     pub files: BTreeMap<String, String>,
@@ -58,7 +64,10 @@ impl Invitation {
         };
         let (_, table) = hand_written::parse_toml::<Table>(text).map_err(|it| damaged(&it))?;
         match table.get("invitation").and_then(Value::as_integer) {
-            Some(FORMAT) => {}
+            Some(PERSONAL_FORMAT) if !table.contains_key("id") => {
+                return Err(damaged("it names no node"));
+            }
+            Some(PERSONAL_FORMAT | SHARED_FORMAT) => {}
             Some(other) => {
                 return Err(format!(
                     "its format {other} is from a later release; upgrade Hark on this machine"
@@ -77,15 +86,26 @@ impl Invitation {
     }
 
     pub fn text(&self) -> String {
-        let mut text = format!(
-            "# The invitation of one node to a Hark cluster. It holds secret keys.\n\
-             # Start the node with: hark serve --join FILE\n\
-             invitation = {FORMAT}\nid = {}\n",
-            self.id
-        );
+        let mut text = match self.id {
+            Some(id) => format!(
+                "# The invitation of one node to a Hark cluster. It holds secret keys.\n\
+                 # Start the node with: hark serve --join FILE\n\
+                 invitation = {PERSONAL_FORMAT}\nid = {id}\n"
+            ),
+            None => format!(
+                "# The invitation of all nodes of a Hark cluster. It holds secret keys.\n\
+                 # Add --join FILE to the command that starts each node.\n\
+                 invitation = {SHARED_FORMAT}\n"
+            ),
+        };
+
         let line = |key: &str, value: &String| format!("{key} = {}\n", quoted(value));
         text.extend(self.cluster.iter().map(|it| line("cluster", it)));
         text.extend(self.storage_key.iter().map(|it| line("storage-key", it)));
+        if self.is_address_found {
+            text += "is-address-found = true\n";
+        }
+
         // The files come last, so that a truncated copy of the invitation can be detected by a missing file.
         text += &format!("\n{}\n[files]\n", settings_text(&self.serve));
         text.extend(self.files.iter().map(|(name, it)| line(&key(name), it)));
@@ -161,6 +181,23 @@ rack = "\"é\\\u007f\t"
 "node.key" = "c\n"
 "#;
 
+    const FORMAT_2: &str = r#"# The invitation of all nodes of a Hark cluster. It holds secret keys.
+# Add --join FILE to the command that starts each node.
+invitation = 2
+
+[serve]
+
+[files]
+"ca.crt" = "a\nb\n"
+"#;
+
+    #[test]
+    fn format_2_is_read_and_written_unchanged() {
+        let invitation = Invitation::parse(FORMAT_2).unwrap();
+        assert_eq!(invitation.id, None);
+        assert_eq!(invitation.text(), FORMAT_2);
+    }
+
     #[test]
     fn format_1_is_read_and_written_unchanged() {
         for text in [FORMAT_1, &FORMAT_1.replace('\n', "\r\n")] {
@@ -181,7 +218,8 @@ rack = "\"é\\\u007f\t"
     #[test]
     fn other_files_are_refused_with_their_cause() {
         for (from, to, cause) in [
-            ("invitation = 1", "invitation = 2", "later release"),
+            ("invitation = 1", "invitation = 3", "later release"),
+            ("id = 3", "", "names no node"),
             ("invitation = 1", "", "no format number"),
             ("\"ca.crt\"", "\"../ca.crt\"", "unknown file"),
             ("edge = true", "edge = 1.5", "no text"),

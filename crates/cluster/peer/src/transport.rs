@@ -145,7 +145,7 @@ fn prepared(
         return Err(Rejection::ours(
             RejectionCode::Transport,
             format!(
-                "{address} is on another machine, and the connection would not be protected; give both nodes a certificate (see `hark init`)"
+                "{address} is on another machine, and the connection would not be protected; start both nodes with --join and the file from `hark init`"
             ),
         )
         .into());

@@ -41,7 +41,9 @@ hark ready --timeout 1m
 # Check that the next node can be restarted safely
 hark ready --in-sync
 
-# Create the certificates of three nodes in ./hark-cluster
+# Write hark-cluster/cluster.invite, one secret file for all nodes
+hark init
+# Create a certificate of its own for each of three nodes
 hark init --nodes 3
 # Add a certificate for TLS with clients
 hark init --hosts broker.example.com

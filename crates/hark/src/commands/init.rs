@@ -1,5 +1,7 @@
 //! `hark init`: creates the certificate authority, the cluster key and certificates for nodes, servers and users.
 
+mod shared_invitation;
+
 use std::path::PathBuf;
 
 use clap::Args;
@@ -18,8 +20,6 @@ const NODES_MAX: u16 = 1024;
 
 #[derive(Debug, Args)]
 #[command(group = clap::ArgGroup::new("whom"))]
-#[command(group = clap::ArgGroup::new("what").required(true).multiple(true)
-    .args(["nodes", "ids", "any", "hosts", "users"]))]
 pub(crate) struct InitArgs {
     /// Output directory; if it has a certificate authority already, that one signs the new certificates.
     #[arg(
@@ -81,6 +81,10 @@ pub(crate) fn run(args: InitArgs, settings: &Settings) -> Outcome {
     }
 
     let mut holders = args.holders()?;
+    if holders.is_empty() && args.hosts.is_empty() && args.users.is_empty() {
+        return shared_invitation::write(&args, settings);
+    }
+
     let sides = args.sides()?;
     if args.if_missing {
         holders.retain(|holder| !args.dir.join(holder.dir_name()).exists());
@@ -110,7 +114,8 @@ pub(crate) fn run(args: InitArgs, settings: &Settings) -> Outcome {
 }
 
 fn renew(args: &InitArgs, settings: &Settings) -> Outcome {
-    if !args.holders()?.is_empty() || !args.users.is_empty() || args.if_missing {
+    let has_others = !args.holders()?.is_empty() || !args.users.is_empty() || args.if_missing;
+    if has_others || args.hosts.is_empty() {
         return Err(Failure::usage(
             "--renew takes only --hosts and --dir; certificates of nodes and users are valid for 20 years. To replace one, \
              move its directory away and omit --renew",

@@ -272,7 +272,7 @@ async fn create(args: CreateArgs, context: &mut Context) -> Outcome {
         mqtt_filter: args.mqtt_filter,
         config: TopicConfig {
             retention_ms: args.retention.map(retention_ms),
-            retention_bytes: args.retention_bytes.map(|size| size.0),
+            retention_bytes: args.retention_bytes.map(retention_bytes),
             segment_bytes: args.segment_bytes.map(|size| size.0),
             max_message_bytes: args.max_message_bytes.map(|size| size.0),
             min_isr: args.min_isr,
@@ -322,6 +322,11 @@ fn retention_ms(retention: Retention) -> u64 {
     millis(retention.span.0)
 }
 
+fn retention_bytes(size: Size) -> u64 {
+    size.warn_if_tiny();
+    size.0
+}
+
 async fn list(contains: Option<String>, context: &mut Context) -> Outcome {
     let request = Request::get(&["admin", "topics"]).query_opt("contains", contains);
     let answer: TopicsAnswer = context.client.call(&request).await?;
@@ -353,7 +358,7 @@ async fn config(args: ConfigArgs, context: &mut Context) -> Outcome {
     let bytes = |size: SettingUpdate<Size>| size.0.map(|size| size.0);
     let changes = ConfigRequest {
         retention_ms: args.retention.map(|it| it.0.map(retention_ms)),
-        retention_bytes: args.retention_bytes.map(bytes),
+        retention_bytes: args.retention_bytes.map(|it| it.0.map(retention_bytes)),
         segment_bytes: args.segment_bytes.map(bytes),
         max_message_bytes: args.max_message_bytes.map(bytes),
         partitions: args.partitions,

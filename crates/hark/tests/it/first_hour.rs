@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::forming::free;
+use crate::http;
 use crate::support::{Node, Running, hark, holds, node, run, run_with_input, until};
 
 /// A node's peer port would follow from its client port, and might be one that another test has reserved.
@@ -123,6 +124,7 @@ fn a_tilde_is_the_home_directory_unless_data_is_already_stored_below_it() {
 
 const MISTAKEN_FILES: &[(&str, &str)] = &[
     ("people.csv", "a\n1\n"),
+    ("empty.json", "\n"),
     ("hark.toml", "[serve]\n"),
     (
         "peers.json",
@@ -176,6 +178,12 @@ fn each_mistake_names_its_way_out() {
             0,
             "in seconds",
         ),
+        ("topic create tiny --retention-bytes 10", 0, "MB or GB"),
+        ("topic config tiny --retention-bytes 500", 0, "MB or GB"),
+        ("serve --check --port 0 --retention-bytes 10", 0, "MB or GB"),
+        ("serve --peers-file empty.json", 78, "it is empty"),
+        ("pub news --file people.csv", 0, "add --csv"),
+        ("sub /# --until end", 0, "single quotes"),
         ("topic news", 2, "`hark topic describe news`"),
         ("mqtt pub plant/door open", 2, "`hark pub plant/door open`"),
         ("sub news --from 99999", 5, "an offset in that range"),
@@ -216,6 +224,115 @@ fn each_mistake_names_its_way_out() {
     }
     let wrong_port = format!("pub news hello --retry-for 1s --server {}", node.peer());
     run(&mut hark(&wrong_port)).warns(node.peer());
+}
+
+#[test]
+fn lines_that_begin_like_csv_get_a_hint() {
+    let (_directory, node) = node();
+    for (input, is_csv) in [
+        ("name,age\nann,7\n", true),
+        ("\u{feff}\"name\";\"age\"\r\nann;7\r\n", true),
+        ("hello, world\nagain, please\n", false),
+        ("1,2\n3,4\n", false),
+        ("one\ntwo\n", false),
+    ] {
+        let answer = node.run_with_input("pub news", input).exits(0);
+        assert_eq!(answer.stderr.contains("--csv"), is_csv, "{input}");
+    }
+}
+
+#[test]
+fn a_request_that_shows_no_message_says_why() {
+    let (_directory, node) = node();
+    node.ok("pub news hello");
+    let url = |path: &str| format!("http://{}/{path}", node.address());
+
+    for topics in ["news", "n*"] {
+        let poll = |more| http::get(&url(&format!("poll?topic={topics}&timeout_ms=0{more}"))).ok();
+        assert!(poll("").contains("add from=earliest"));
+        assert!(!poll("&from=earliest").contains("hint"));
+    }
+
+    let subscribed = http::post(&url("subscribe"), "text/plain", r#"{"topic":"news"}"#).ok();
+    assert!(subscribed.contains("shows no messages"), "{subscribed}");
+
+    let stream = http::block_on(async {
+        let client = hark_client::plain_http().build().unwrap();
+        let response = client.get(url("topics/news/stream")).send().await;
+        response.unwrap().chunk().await.unwrap().unwrap()
+    });
+    assert!(String::from_utf8_lossy(&stream).contains("\n: only new messages"));
+}
+
+#[test]
+fn a_request_to_the_wrong_port_or_with_tls_is_explained() {
+    let directory = test_support::memory_dir().unwrap();
+    let node = Node::start(directory.path(), "--kafka 127.0.0.1:0 --mqtt 127.0.0.1:0");
+
+    for ports in ["kafka_ports", "mqtt_ports"] {
+        let url = format!("http://{}/publish", node.banner[ports][0].as_str().unwrap());
+        for response in [http::get(&url), http::post(&url, "text/plain", "{}")] {
+            assert!(response.body.contains("the client port"), "{response:?}");
+        }
+    }
+
+    run(&mut hark(&format!(
+        "status --server https://{}",
+        node.address()
+    )));
+    until("the node logs it", || {
+        holds(&directory.path().join("logs"), "use http://")
+    });
+}
+
+#[test]
+fn a_node_shows_its_topics_its_members_and_arriving_messages() {
+    let directory = test_support::memory_dir().unwrap();
+    let start = |data: &str, options: &str| Node::start(&directory.path().join(data), options);
+    let first = start("a", "--node-name A");
+    let second = start("b", &format!("--node-name B --peers {}", first.address()));
+
+    first.ok("topic create chat --mode gossip --rf 1");
+    first.ok("topic create orders --rf 2");
+    for topic in ["chat", "orders"] {
+        second.ok(&format!("subscribe {topic}"));
+        until(topic, || {
+            first.ok(&format!("pub {topic} hello"));
+            holds(&directory.path().join("b/logs"), &format!(" {topic} (+"))
+        });
+    }
+
+    let metrics = http::get(&format!("http://{}/metrics", second.address())).ok();
+    let member = format!(
+        r#"member_alive{{node="0",name="A",address="{}"}} 1"#,
+        first.address()
+    );
+    for series in [r#"led{topic="chat"} "#, r#"led{topic="orders"} "#, &member] {
+        assert!(metrics.contains(series), "{series}: {metrics}");
+    }
+}
+
+#[test]
+fn the_manuals_command_shows_stored_messages_as_rows() {
+    if !test_support::has_programs(&["sh", "sqlite3"]) {
+        return;
+    }
+    let directory = test_support::memory_dir().unwrap();
+    let node = Node::start(&directory.path().join("hark-data"), "--store sqlite");
+    node.ok(&["pub", "news", "it's \"here\",\tnow", "--key", "k"]);
+    node.stop();
+
+    let manual = include_str!("../../../../docs/storage.md");
+    let section = manual.split_once("## The SQLite store").unwrap().1;
+    let command = section.split("```").nth(1).unwrap();
+    let mut shell = Command::new("sh");
+    shell.args([
+        "-ec",
+        &command.replace("hark export", "\"$0\" export"),
+        env!("CARGO_BIN_EXE_hark"),
+    ]);
+    let rows = run(shell.current_dir(directory.path())).exits(0);
+    rows.prints("news|k|it's \"here\",\tnow");
 }
 
 #[test]

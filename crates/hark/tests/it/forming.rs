@@ -299,7 +299,7 @@ fn nodes_form_a_cluster_only_with_their_own_certificates() {
     }
     init(&certificates, &["--ids", "5"]).exits(5);
     init(&certificates, &["--ids", "5,101"]).exits(2);
-    init(&certificates, &[]).exits(2);
+    init(&certificates, &["--renew"]).exits(2);
     init(&directory.path().join("others"), &["--any"]).exits(0);
 
     let addresses = free(2);

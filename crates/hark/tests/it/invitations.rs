@@ -122,6 +122,61 @@ fn a_lone_node_grows_and_later_starts_need_no_options() {
 }
 
 #[test]
+fn one_shared_invitation_serves_all_nodes() {
+    let machines = Machines::new(9);
+    let init = |options: &str| run(hark(&format!("init {options}")).current_dir(machines.home(0)));
+    init("").exits(0).prints("--join cluster.invite");
+    init("").exits(5).warns("--if-missing");
+    init("--if-missing").exits(0);
+
+    let entries = [1, 2, 3].map(|it| format!(r#""N{it}": ["{}", 7946]"#, machines.host(it)));
+    let peers = format!("{{{}}}", entries.join(","));
+    let shared = machines.home(0).join("hark-cluster/cluster.invite");
+    for machine in 1..=4 {
+        fs::copy(&shared, machines.home(machine).join("file")).unwrap();
+        fs::write(machines.home(machine).join("peers.json"), &peers).unwrap();
+    }
+    let start_all = |options: &str| {
+        let start =
+            |it| machines.start(it, &format!("--id N{it} --peers-file peers.json {options}"));
+        std::thread::scope(|scope| {
+            let starting = [1, 2, 3].map(|it| scope.spawn(move || start(it)));
+            starting.map(|it| it.join().unwrap())
+        })
+    };
+
+    let nodes = start_all("--join file");
+    assert_eq!(nodes.each_ref().map(Node::id), [0, 1, 2]);
+    nodes[0].ok("pub news hello");
+    drop(nodes);
+
+    let nodes = start_all("");
+    assert!(nodes.iter().all(|it| it.banner["protected"] == true));
+    assert_eq!(nodes[1].peer(), format!("{}:7946", machines.host(2)));
+    let late = machines.start(4, &format!("--join file --peers {}", nodes[0].peer()));
+    until_read(&late, "news", "hello");
+
+    // A node with an invitation of its own keeps it.
+    machines.deliver(&nodes[0], 5, "");
+    machines.start(5, "--join file").stop();
+    let refused = run(machines.serve(5, "").arg("--join").arg(&shared));
+    refused.exits(5).warns("an invitation of its own");
+}
+
+#[test]
+fn an_invitation_of_an_earlier_cluster_causes_a_warning() {
+    let machines = Machines::new(10);
+    let first = machines.start(0, "");
+    let text = machines.deliver(&first, 1, "");
+    let cluster = first.banner["cluster"].as_str().unwrap();
+    let earlier = text.replace(cluster, &"7".repeat(cluster.len()));
+    fs::write(machines.home(1).join("file"), earlier).unwrap();
+
+    let printed = machines.start(1, "--join file").stop();
+    assert!(printed.contains("from another cluster"), "{printed}");
+}
+
+#[test]
 fn an_invitation_serves_one_node_and_a_refused_one_changes_nothing() {
     let machines = Machines::new(2);
     let first = machines.start(0, "");
@@ -315,12 +370,24 @@ fn an_address_that_is_corrected_at_one_start_lasts() {
     machines.deliver(&first, 1, "");
     machines.start(1, "--join file").stop();
 
+    let settings = machines.home(1).join("data/invitation/settings.toml");
+    fs::write(
+        &settings,
+        fs::read_to_string(&settings).unwrap() + "# Mine.",
+    )
+    .unwrap();
+
     let corrected = machines.host(8);
     machines
         .start(1, &format!("--advertise {corrected}"))
         .stop();
 
+    let mut with_variable = machines.serve(1, "");
+    with_variable.env("HARK_ADVERTISE", machines.host(9));
+    Node::spawn(with_variable).stop();
+
     assert_eq!(machines.start(1, "").peer(), format!("{corrected}:7946"));
+    assert!(fs::read_to_string(settings).unwrap().contains("# Mine."));
 }
 
 #[test]
@@ -344,6 +411,6 @@ fn an_invited_node_says_what_it_waits_for_and_founds_no_cluster() {
     );
     first.stop();
     let words = first_words(2, "--bootstrap");
-    let advice = "--bootstrap has no effect on an invited node, so check that a hub runs";
+    let advice = "--bootstrap has no effect on an invited node, so check that its peers run";
     assert!(words.contains(advice), "{words}");
 }

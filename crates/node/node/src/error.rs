@@ -42,8 +42,8 @@ pub enum StartError {
         advice: String,
     },
     #[error(
-        "{0} can be reached from other machines, and connections between nodes would not be protected; give the \
-         node its certificate with --cluster-dir (see `hark init`), or use 127.0.0.1"
+        "{0} can be reached from other machines, and connections between nodes would not be protected; run \
+         `hark init` once and give its file to each node with --join, or give this one a --cluster-dir, or use 127.0.0.1"
     )]
     UnprotectedPeerPort(String),
     #[error("advertise '{0}': not a host name or IP address")]

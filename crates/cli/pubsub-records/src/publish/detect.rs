@@ -189,3 +189,25 @@ fn about_lines(head: &[u8]) -> Vec<String> {
         "the input is XML, and each of its lines is a message; --file - publishes it as one";
     is_xml.then(|| warning.to_owned()).into_iter().collect()
 }
+
+/// Returns true if the first line is a list of column names, and the second has at least as many fields.
+pub(super) fn starts_like_csv(head: &[u8]) -> bool {
+    let text = head.strip_prefix(BYTE_ORDER_MARK).unwrap_or(head);
+    let mut lines = text
+        .split(|it| b"\r\n".contains(it))
+        .filter(|it| !it.is_empty());
+    let Some((header, row)) = lines.next().zip(lines.next()) else {
+        return false;
+    };
+
+    // In a sentence, a space follows the comma.
+    let is_name = |field: &[u8]| {
+        let name = field.strip_prefix(b"\"").unwrap_or(field);
+        name.first().is_some_and(u8::is_ascii_alphabetic)
+    };
+    b",;\t".iter().any(|separator| {
+        let mut names = header.split(|it| it == separator);
+        let columns = names.clone().count();
+        columns > 1 && names.all(is_name) && row.split(|it| it == separator).count() >= columns
+    })
+}

@@ -15,7 +15,9 @@ use tokio::sync::mpsc;
 use super::LineOptions;
 use super::chunk::{Chunk, LineSpan};
 use super::csv::CsvReader;
-use super::detect::{InputFormat, detect_format, detect_line_ends, starts_with_json_line};
+use super::detect::{
+    InputFormat, detect_format, detect_line_ends, starts_like_csv, starts_with_json_line,
+};
 use super::json::{JsonError, Splitter};
 use super::lines::LineReader;
 
@@ -23,6 +25,7 @@ pub(super) const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 /// The number of chunks read ahead of the sender.
 const CHUNKS_WAITING_MAX: usize = 8;
 const BLOCK_BYTES: usize = 64 * 1024;
+const CSV_WARNING: &str = "the input begins like CSV, but each line is a message, the header too; --csv publishes its rows as JSON";
 const JSON_WARNING: &str = "the input is JSON over several lines: each element of an array, and each other value, is a \
      message and counts as a line. --raw publishes each line";
 
@@ -187,6 +190,10 @@ fn open_text(mut input: Box<dyn Read>, line_options: LineOptions) -> Outcome<For
             } else {
                 detect_line_ends(&mut input, &mut head, &mut warnings)?
             };
+            if line_options.key_separator.is_none() && starts_like_csv(&head) {
+                warnings.push(CSV_WARNING.to_owned());
+            }
+
             let input = std::io::Cursor::new(head).chain(input);
             let input: Box<dyn Read> = match line_ends {
                 Some(line_ends) => Box::new(LineEndReader::new(input, line_ends)),

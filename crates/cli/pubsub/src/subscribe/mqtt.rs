@@ -5,6 +5,7 @@ use hark_client::Request;
 use hark_client::consumer::{Position, Selection};
 use http_api::MqttStreamRequest;
 use terminal::exit::{Failure, Outcome};
+use terminal::output::note;
 use wire::TopicSelector;
 use wire::mqtt::{DEFAULT_TOPIC, Filter};
 
@@ -37,6 +38,14 @@ pub(super) fn parse_targets(args: &mut SubscribeArgs) -> Outcome<Option<MqttStre
         }
     }
     check_options(args)?;
+    if filters
+        .iter()
+        .any(|it| it == "/#" || it.starts_with("/broker/"))
+    {
+        note(
+            "hark: if the shell has removed $SYS from the filter, put it in single quotes, as in '$SYS/#'",
+        );
+    }
 
     // The printer needs a default topic, which it uses for records that do not name one.
     let default = DEFAULT_TOPIC.parse::<TopicSelector>();

@@ -64,7 +64,7 @@ pub(super) fn plan(options: &ServeOptions) -> Outcome<ClusterPlan> {
     })
 }
 
-fn discovery(url: &UrlText) -> Outcome<discovery::DiscoveryClient> {
+pub(crate) fn discovery(url: &UrlText) -> Outcome<discovery::DiscoveryClient> {
     let wrong = |why: &str| Failure::config(format!("discovery '{url}': {why}"));
     redact::check_login(url.exposed()).map_err(wrong)?;
     let text = match url.exposed() {

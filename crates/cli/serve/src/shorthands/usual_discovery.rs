@@ -2,12 +2,10 @@
 //! from, a broker registers with the service without any option.
 
 use http_api::BrokerMap;
-use node::discovery::DiscoveryClient;
-use reqwest::Url;
 use terminal::output::note;
 
 use crate::ServeOptions;
-use crate::plan::HTTP_DEFAULT;
+use crate::plan::{HTTP_DEFAULT, discovery};
 
 /// The service's address in that system, and the default of `hark discovery`.
 pub(crate) const ADDRESSES: [&str; 2] = ["127.0.0.1:9090", "127.0.0.1:7900"];
@@ -55,8 +53,7 @@ impl ServeOptions {
 
 /// Returns `None` unless a discovery service responds. Port 9090 is also the default of Prometheus.
 async fn brokers_at(address: &str) -> Option<BrokerMap> {
-    let url = Url::parse(&format!("http://{address}")).ok()?;
-    let client = DiscoveryClient::new(url, hark_client::plain_http()).ok()?;
+    let client = discovery(&address.into()).ok()?;
     client.brokers().await.ok()
 }
 

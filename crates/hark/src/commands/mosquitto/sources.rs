@@ -111,9 +111,11 @@ fn read(path: &Path) -> Result<TextFile, String> {
     let file = files::text::read_bytes(path, FILE_BYTES_MAX);
     let file = file.map_err(|error| format!("{}: {error}", path.display()))?;
     let lossy = |_| String::from_utf8_lossy(&file.bytes).into_owned();
+    let text = files::text::decoded(&file.bytes).unwrap_or_else(lossy);
     Ok(TextFile {
         path: path.to_owned(),
-        text: files::text::decoded(&file.bytes).unwrap_or_else(lossy),
+        // With bare carriage returns, a leading comment would hide the whole file.
+        text: text.replace("\r\n", "\n").replace('\r', "\n"),
     })
 }
 

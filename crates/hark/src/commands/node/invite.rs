@@ -162,7 +162,7 @@ fn check_target(file: &Path) -> Outcome {
 /// contain the same encryption key.
 fn check_replaceable(file: &Path, id: NodeId, issuer: &CertificateIssuer) -> Outcome {
     let kept_key = issuer.recorded_key(id)?;
-    let why = match Invitation::read(file).ok().filter(|it| it.id == id.0) {
+    let why = match Invitation::read(file).ok().filter(|it| it.id == Some(id.0)) {
         None if file.exists() => format!("exists, and is not an invitation of node {id}"),
         Some(earlier) if earlier.storage_key.is_some() && earlier.storage_key != kept_key => {
             "may hold the only copy of an encryption key".to_owned()

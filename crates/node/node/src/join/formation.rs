@@ -60,7 +60,7 @@ pub(crate) enum Input {
     /// The peer did not respond, or could not accept the join request yet.
     Silent(PeerAddress, String),
     /// Like `Silent`, but the peer's client port responds, so a firewall is the likely cause.
-    PeerPortClosed(PeerAddress, String),
+    ClosedPeerPort(PeerAddress, String),
     /// The handshake was rejected, for example because the cluster keys differ.
     Refused(PeerAddress, String),
     Probed(ProbeRequest),
@@ -161,7 +161,7 @@ impl ClusterFormation {
             Input::Listed(list) => self.on_list(list),
             Input::Responded(from, response) => self.on_response(from, response),
             Input::Silent(from, why) => self.on_silence(&from, PeerState::Silence(why)),
-            Input::PeerPortClosed(from, why) => {
+            Input::ClosedPeerPort(from, why) => {
                 self.on_silence(&from, PeerState::ClosedPeerPort(why));
             }
             Input::Refused(from, why) => self.on_silence(&from, PeerState::Refusal(why)),
@@ -258,10 +258,10 @@ impl ClusterFormation {
         }
         match (self.cluster_may_exist(), self.rules) {
             (false, rules) if rules.joins_only && rules.bootstrap => {
-                "; --bootstrap has no effect on an invited node, so check that a hub runs and that its port is open"
+                "; --bootstrap has no effect on an invited node, so check that its peers run and that their ports are open"
             }
             (false, rules) if rules.joins_only => {
-                "; a first start needs a hub, so check that one runs and that its port is open"
+                "; a first start needs the cluster, so check that its peers run and that their ports are open"
             }
             (false, rules) if !rules.bootstrap => {
                 "; if there is no cluster yet, one node that is started with --bootstrap founds it at once"

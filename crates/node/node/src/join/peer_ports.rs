@@ -47,7 +47,7 @@ impl PeerPortCache {
         } else if is_local(asked) {
             IpAddr::V4(Ipv4Addr::LOCALHOST)
         } else {
-            let why = "it accepts only nodes on its own machine; give both nodes a certificate from `hark init`, and --advertise";
+            let why = "it accepts only nodes on its own machine; start both with --join and the file from `hark init`";
             return Err(why.to_owned());
         };
 

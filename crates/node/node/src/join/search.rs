@@ -162,7 +162,7 @@ impl ClusterSearch {
                     match response.await {
                         Ok(response) => Input::Responded(peer, response),
                         Err(ProbeFailure::Silence(why)) => Input::Silent(peer, why),
-                        Err(ProbeFailure::ClosedPeerPort(why)) => Input::PeerPortClosed(peer, why),
+                        Err(ProbeFailure::ClosedPeerPort(why)) => Input::ClosedPeerPort(peer, why),
                         Err(ProbeFailure::Refusal(why)) => Input::Refused(peer, why),
                     }
                 });

@@ -53,7 +53,7 @@ const TABLES: &str = "
         max_timestamp INTEGER NOT NULL,
         size INTEGER NOT NULL,
         crc INTEGER NOT NULL,
-        frame BLOB NOT NULL
+        frame BLOB NOT NULL -- Encoded messages, which `hark browse` and `hark export` show.
     ) STRICT;
     CREATE UNIQUE INDEX batches_by_offset
         ON batches (partition, base, last, max_timestamp, size);

@@ -47,17 +47,7 @@ impl CertificateIssuer {
         if status.cluster_dir.is_none() {
             return Self::open(default);
         }
-        let found = find_authority(dir, status).ok_or_else(|| {
-            let fault = if has_authority(default) {
-"has the authority of another cluster"
-} else {
-"has no certificate authority (ca.key)"
-};
-            Failure::not_found(format!(
-                "{} {fault}; name the directory that `hark init` or the first invitation created with --dir",
-                default.display()
-            ))
-        })?;
+        let found = find_authority(dir, status).ok_or_else(|| missing_authority(default))?;
         Self::open(&found)
     }
 
@@ -129,7 +119,7 @@ impl CertificateIssuer {
         let files = files.filter(|it| it.extension().is_some_and(|it| it == "invite"));
         let invitations = files.filter_map(|it| Invitation::read(&it).ok());
         let named = invitations.filter(|it| it.serve.get("node-name") == Some(&name.into()));
-        let ids = named.map(|it| NodeId(it.id));
+        let ids = named.filter_map(|it| it.id).map(NodeId);
         ids.filter(|id| cluster.is_none_or(|it| it.is_unused(id.0)))
             .max()
     }
@@ -202,9 +192,10 @@ impl CertificateIssuer {
     ) -> Outcome<Invitation> {
         let issued = self.authority.node_files(&self.dir, holder);
         Ok(Invitation {
-            id: id.0,
+            id: Some(id.0),
             cluster: status.and_then(|it| it.cluster.cluster.clone()),
             storage_key: None,
+            is_address_found: false,
             serve,
             files: issued.map_err(failed)?.iter().map(entry).collect(),
         })
@@ -246,6 +237,18 @@ pub(crate) fn find_authority(dir: Option<&Path>, status: &StatusAnswer) -> Optio
     let mut places = places.into_iter().flatten();
     let found = places.find(|dir| has_authority(dir) && is_trusted(dir));
     found.map(Path::to_owned)
+}
+
+fn missing_authority(dir: &Path) -> Failure {
+    let advice = "name the directory that `hark init` or the first invitation created with --dir";
+    let why = match File::open(dir.join("ca.key")) {
+        Ok(_) => format!("has the authority of another cluster; {advice}"),
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+            "cannot be read by this user; run this command as its owner, or give it to this user with `chown -R`".to_owned()
+        }
+        Err(_) => format!("has no certificate authority (ca.key); {advice}"),
+    };
+    Failure::not_found(format!("{} {why}", dir.display()))
 }
 
 pub(super) fn has_authority(dir: &Path) -> bool {

@@ -107,9 +107,12 @@ pub(super) async fn open(
     }
 
     // Without an advertised host, the node detects its own address.
-    let host = host.or_else(|| own_host(status, invitee));
+    let host = host.or_else(|| client_host(status));
+    let is_address_found = host.is_none();
+    let host = host.or_else(|| Some(address_towards(invitee.hosts.first()?)?.to_string()));
     let serve = Table::from_iter(host.map(|it| ("advertise".to_owned(), it.into())));
-    let invitation = issuer.certify(CertHolder::Node(id), id, serve, Some(status))?;
+    let mut invitation = issuer.certify(CertHolder::Node(id), id, serve, Some(status))?;
+    invitation.is_address_found = is_address_found;
 
     let data = Path::new(status.data_dir.as_deref().unwrap_or_default());
     let old_token = admin_token(data);
@@ -135,17 +138,10 @@ pub(super) async fn open(
     Ok(status)
 }
 
-/// Returns the host of the node's client port, or else the address from which this machine would reach the invitee.
-fn own_host(status: &StatusAnswer, invitee: &Invitee) -> Option<String> {
-    let http = &status.cluster.node(status.cluster.id)?.http;
-    if let Some(http) = http
-        .parse()
-        .ok()
-        .filter(|it: &PeerAddress| !it.is_loopback())
-    {
-        return Some(http.host().to_owned());
-    }
-    Some(address_towards(invitee.hosts.first()?)?.to_string())
+/// Returns the host of the node's client port, unless that is on loopback.
+fn client_host(status: &StatusAnswer) -> Option<String> {
+    let http: PeerAddress = status.cluster.node(status.cluster.id)?.http.parse().ok()?;
+    (!http.is_loopback()).then(|| http.host().to_owned())
 }
 
 /// Writes the invitation into the data directory. If this command runs as root, it transfers the file to the

@@ -298,7 +298,7 @@ fn a_rejected_handshake_blocks_founding() {
 #[test]
 fn a_closed_peer_port_is_named_instead_of_bootstrap() {
     let mut formation = node_2(RULES);
-    let closed = Input::PeerPortClosed(node_address(3), "port 8877".to_owned());
+    let closed = Input::ClosedPeerPort(node_address(3), "port 8877".to_owned());
     for input in [listed(&[3]), closed] {
         formation.handle(Instant::ZERO, input);
     }
