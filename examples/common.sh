@@ -1,6 +1,7 @@
 # shellcheck shell=bash
-# Helpers for the examples. Sourcing this file finds `hark`, enters a temporary directory, and reserves ten free addresses
-# each in HTTP and PEER. On exit, it kills the processes that the example started, and deletes the directory.
+# Helpers for the examples. Sourcing this file finds `hark`, enters a temporary directory, and reserves ten free ports in PORT.
+# HTTP has their addresses, and PEER those of their peer ports. On exit, it kills the processes that the example started,
+# and deletes the directory.
 set -euo pipefail
 shopt -s extglob
 unset CDPATH
@@ -9,7 +10,7 @@ ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 TIMEOUT_SECONDS=90
 # Matches `hark node list` once the cluster tolerates a failure.
 export THREE_VOTERS='@(controller*voter*voter|voter*controller*voter|voter*voter*controller)'
-HTTP=() PEER=()
+PORT=() HTTP=() PEER=()
 output='' directory='' port_lock='' ON_EXIT=''
 
 # TITLE
@@ -119,22 +120,27 @@ find_hark() {
     fail "hark is not built; run 'cargo build --release' in $ROOT, or set HARK to the program"
 }
 
-# Chooses 20 ports below the ephemeral range. The lock keeps other examples away while a node is down.
+# Chooses ten consecutive ports below the ephemeral range. A node's peer port is its port plus 876, so the range from
+# 12876 is left to those, and likewise in each further 2000. The lock keeps other examples away while a node is down.
 reserve_ports() {
     local first port attempt
     for ((attempt = 0; attempt < 100; attempt++)); do
-        first=$((12000 + RANDOM % 200 * 20))
-        for ((port = first; port < first + 20; port++)); do
-            if (: <"/dev/tcp/127.0.0.1/$port") 2>/dev/null; then continue 2; fi
+        first=$((12000 + RANDOM % 2 * 2000 + RANDOM % 87 * 10))
+        for ((port = first; port < first + 10; port++)); do
+            if is_open $port || is_open $((port + 876)); then continue 2; fi
         done
         mkdir "/tmp/hark-example-ports-$first" 2>/dev/null || continue
         port_lock=/tmp/hark-example-ports-$first
         for ((port = first; port < first + 10; port++)); do
-            HTTP+=("127.0.0.1:$port") PEER+=("127.0.0.1:$((port + 10))")
+            PORT+=("$port") HTTP+=("127.0.0.1:$port") PEER+=("127.0.0.1:$((port + 876))")
         done
         return
     done
     fail "found no 20 free ports from 12000 to 15999"
+}
+
+is_open() {
+    (: <"/dev/tcp/127.0.0.1/$1") 2>/dev/null
 }
 
 clean_up() {
@@ -149,7 +155,7 @@ clean_up() {
 # An example that runs in containers needs no program on this machine.
 program=$([ "${IN_CONTAINERS:-}" = true ] || find_hark)
 # Your own settings must not direct the example to a real cluster.
-for variable in ${!HARK_*}; do unset "$variable"; done
+for variable in ${!HARK_*} ${!BROKER_*} ELECTION_PORT PUBSUB_STORAGE_KEY; do unset "$variable"; done
 trap clean_up EXIT
 trap 'exit 129' HUP
 trap 'exit 130' INT

@@ -24,6 +24,7 @@ if $IN_CONTAINERS; then
     up() { show "${COMPOSE[@]}" up --build --detach && "${COMPOSE[@]}" up --build --detach; }
     kill_a() { run "${COMPOSE[@]}" kill a; }
     start_a() { run "${COMPOSE[@]}" start a; }
+    LOG_OF_D=("${COMPOSE[@]}" logs d)
 else
     # NUMBER
     node() {
@@ -34,6 +35,7 @@ else
     up() { for number in 0 1 2 3; do node $number; done; }
     kill_a() { crash A; }
     start_a() { node 0; }
+    LOG_OF_D=(lines_with arrived D.err)
 fi
 
 step "Start A to D"
@@ -52,6 +54,7 @@ step "Publish to chat at A, and receive at D"
 start subscriber curl -fsSN "$D/topics/chat/stream?from=earliest"
 run curl -fsS "$A/publish" -d '{"topic": "chat", "message": "hello world"}'
 await "hello world" cat subscriber.out
+await "arrived in subscribed topics: chat" "${LOG_OF_D[@]}"
 
 step "A fails. The others continue"
 kill_a

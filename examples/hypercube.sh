@@ -4,14 +4,14 @@
 source "$(dirname "$0")/common.sh"
 IDS=(000 001 010 011 100 101 110 111)
 
-# ID
+# ID; the peers find each other on consecutive ports.
 peer() {
-    start "$1" hark serve --id "$1" --data "$1" --http "${HTTP[2#$1]}" --peer-address "${PEER[2#$1]}"
+    start "$1" hark serve --node_id "$1" --port "${PORT[2#$1]}"
 }
 
 step "Start eight peers"
-export HARK_PEERS="${PEER[*]:0:8}" HARK_SERVER="${HTTP[*]:0:8}"
-echo "\$ export HARK_PEERS='$HARK_PEERS' HARK_SERVER='$HARK_SERVER'"
+export HARK_SERVER="${HTTP[*]:0:8}"
+echo "\$ export HARK_SERVER='$HARK_SERVER'"
 for id in "${IDS[@]}"; do peer "$id"; done
 await "alive*alive*alive*alive*alive*alive*alive*alive" hark node list >/dev/null
 await "$THREE_VOTERS" hark node list
@@ -41,7 +41,8 @@ step "Delete the topic. The log of every other peer has the whole story"
 crash subscriber
 run hark topic delete sports --yes
 for id in "${IDS[@]}"; do
-    [ "$id" = "$leader" ] || await "created*failover*reclaims*deleted" lines_with "change_log*sports" "$id/logs/$id.log"
+    [ "$id" = "$leader" ] ||
+        await "created*failover*reclaims*deleted" lines_with "change_log*sports" "hark-data-${PORT[2#$id]}/logs/$id.log"
 done
 
 step "Done: a replica took over, and $leader reclaimed its topic"

@@ -5,20 +5,20 @@ source "$(dirname "$0")/common.sh"
 
 # NAME NUMBER
 node() {
-    start "$1" hark serve --id "$1" --http "${HTTP[$2]}" --peers-file peers.json --data "$1" --cluster-dir keys
+    start "$1" hark serve --node_id "$1" --port "${PORT[$2]}" --peer_addrs_config peers.json --join hark-cluster/cluster.invite
 }
 
-step "Name the nodes in peers.json, create the keys that encrypt their traffic, and start them"
+step "Name the nodes in peers.json, write the secret file that encrypts their traffic, and start them"
 cat >peers.json <<END
 {
-    // On cloud machines, write their public addresses.
-    "A": ["127.0.0.1", ${PEER[0]#*:}],
-    "B": ["127.0.0.1", ${PEER[1]#*:}],
-    "C": ["127.0.0.1", ${PEER[2]#*:}],
+    // On cloud machines, write their public addresses, and start each node with --host 0.0.0.0.
+    "A": ["127.0.0.1", ${PORT[0]}],
+    "B": ["127.0.0.1", ${PORT[1]}],
+    "C": ["127.0.0.1", ${PORT[2]}],
 }
 END
 run cat peers.json
-run hark init --nodes 3 --dir keys
+run hark init
 node A 0
 node B 1
 node C 2
@@ -27,7 +27,7 @@ await "$THREE_VOTERS" hark node list
 
 step "Gossip mode: send 100 messages from B, and check their delivery"
 run hark topic create chat --mode gossip
-run hark load chat -n 100 --node B --acks all --log gossip.log
+run hark load chat -n 100 --message hello --node B --acks all --log gossip.log
 expect "sender 0+( )node B *acknowledged+( )100 messages*Correct"
 
 step "Leader mode: send 100 messages from C"

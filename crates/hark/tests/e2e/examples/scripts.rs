@@ -18,7 +18,7 @@ use crate::fixtures::{Process, Signal};
 const HARK: &str = env!("CARGO_BIN_EXE_hark");
 const DEADLINE: Duration = Duration::from_secs(600);
 /// All programs that every script may use: bash and some of the coreutils.
-const PROGRAMS: &str = "bash cat cut dirname head ln mkdir mktemp od rm sleep tail tr";
+const PROGRAMS: &str = "bash cat cut dirname env head ln mkdir mktemp rm sleep tail tr";
 
 #[test]
 fn the_gossip_pair_example_completes() {
@@ -108,7 +108,7 @@ fn check(name: &str, programs: &[&str], expected: &[&str]) {
         return;
     };
     let printed = sandbox.finish(sandbox.start(name, ""), 0);
-    for text in [&["$ hark serve ", "$ kill -KILL ", "\n== Done: "], expected].concat() {
+    for text in [&[" hark serve ", "$ kill -KILL ", "\n== Done: "], expected].concat() {
         assert!(printed.contains(text), "{text}:\n{printed}");
     }
 }
