@@ -48,7 +48,7 @@ def declare(parser: pytest.Parser) -> None:
     add("--broker", metavar="HOST:PORT", help="mqtt: test this running broker instead of Hark")
     add("--websocket", metavar="HOST:PORT", help="mqtt: the WebSocket listener of that broker")
 
-    add("--upgrade-from", type=_program, metavar="PROGRAM", help="kafka: the older hark for the rolling upgrade")
+    add("--upgrade-from", type=_program, metavar="PROGRAM", help="kafka, upgrades: the older hark")
     add("--transfer-seconds", type=int, metavar="N", help="kafka: the duration of the transfers between accounts")
 
 
