@@ -43,14 +43,14 @@ install_packages() {
 # Installs all that the tests and the lints need, except Docker.
 install_tools() {
     local packages=(binutils btrfs-progs chromium chromium-headless-shell curl debootstrap fish haproxy iproute2 kcat
-        mosquitto mosquitto-clients nginx openssh-client openssh-server openssl prometheus shellcheck sudo tcsh xfsprogs zsh)
+        mosquitto mosquitto-clients nginx openssh-client openssh-server openssl prometheus shellcheck sqlite3 sudo tcsh xfsprogs zsh)
     python3 -c 'import ensurepip' || packages+=(python3-venv)
     command -v npm || packages+=(nodejs npm)
     command -v javac || packages+=(default-jdk-headless)
     command -v mvn || packages+=(maven)
     install_packages "${packages[@]}"
-    if ! command -v cargo-deny || ! command -v cargo-nextest; then
-        micromamba create --quiet --yes --prefix "$PWD/target/tools" -c conda-forge cargo-deny cargo-nextest
+    if ! command -v actionlint || ! command -v cargo-deny || ! command -v cargo-nextest; then
+        micromamba create --quiet --yes --prefix "$PWD/target/tools" -c conda-forge actionlint cargo-deny cargo-nextest
     fi
     command -v go || micromamba create --quiet --yes --prefix "$PWD/target/go" -c conda-forge go
     python3 -m venv target/python

@@ -48,6 +48,19 @@ fn the_example_runs_in_containers_and_removes_them() {
     assert_eq!(shell.ok("docker ps -aq --filter ancestor=$HARK_IMAGE"), "");
 }
 
+#[test]
+fn the_image_is_saved_to_a_file_that_docker_loads() {
+    let Some(shell) = with_builder("image") else {
+        return;
+    };
+    let file = shell.ok("\"$ROOT\"/deploy/image dist 2>log || { cat log; false; }");
+    shell.ok(&format!(
+        "docker rmi $HARK_IMAGE && docker load --input '{file}'"
+    ));
+    let version = shell.ok("docker run --rm $HARK_IMAGE --version");
+    assert!(version.contains(env!("CARGO_PKG_VERSION")), "{version}");
+}
+
 /// Returns a shell in which Compose builds the image `$HARK_IMAGE` from the program under test.
 fn with_builder(test: &str) -> Option<Shell> {
     let probe = "docker compose version || docker-compose version";
