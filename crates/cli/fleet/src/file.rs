@@ -66,6 +66,11 @@ enum EnvValue {
 
 pub(crate) fn read(args: &FleetArgs) -> Outcome<Vec<Host>> {
     let wrong = |why| Failure::config(format!("fleet file {}: {why}", args.file.display()));
+    if args.file.try_exists().is_ok_and(|exists| !exists) {
+        let why = "it does not exist; name a file that lists the machines, as in -f peers.json";
+        return Err(wrong(why.to_owned()));
+    }
+
     let (file, peers) = hand_written::read(&args.file, parse).map_err(wrong)?;
     let hosts = file.hosts.iter().map(|(name, entry)| Host {
         peers: peers.clone(),

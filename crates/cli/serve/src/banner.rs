@@ -18,7 +18,7 @@ use crate::plan::NODE_NAME_DEFAULT;
 
 const CLUSTER_DIGITS: usize = 8;
 const PAIR_WARNING: &str = "in a cluster of two nodes, only one votes. If that one fails, topics in leader mode accept \
-    nothing until it returns. To survive the failure of either node, add a third one, or start both with --default-mode gossip";
+    nothing until it returns";
 
 /// The node's addresses and state. The field names are the keys of the JSON output.
 #[derive(Debug, Serialize)]
@@ -129,7 +129,7 @@ impl Banner {
             } => {
                 let expected_hubs = hubs.max(self.other_peers + 1);
                 if self.needs_majority && expected_hubs == 2 {
-                    warnings.push(PAIR_WARNING.to_owned());
+                    warnings.push(format!("{PAIR_WARNING}. {}", node::majority::PAIR_ADVICE));
                 }
                 self.entry = entry;
                 self.nodes = nodes;

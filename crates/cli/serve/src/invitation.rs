@@ -43,6 +43,7 @@ pub const FOLDER: &str = "invitation";
 const DRAFT_PREFIX: &str = "invitation.new";
 /// The node's certificate. Each invitation has a new one, so this file identifies the invitation.
 const CERTIFICATE: &str = "node.crt";
+const AUTHORITY: &str = "ca.crt";
 
 /// An unpacked invitation that is not accepted yet. Dropping it deletes its files.
 #[derive(Debug)]
@@ -160,7 +161,7 @@ fn check_member(invitation: &Invitation, member: Member, data: &Path) -> Outcome
     let id = member.raft_id.node();
     let lineage = cluster_of(invitation).map(|it| member.cluster.lineage(it));
     let owner = match (invitation.id, lineage) {
-        (None, _) if !has_accepted_personal(data) => return Ok(()),
+        (None, _) if !has_accepted_personal(data) => return check_authority(invitation, data),
         (None, _) => format!("node {id}, which has an invitation of its own"),
         (Some(_), None | Some(ClusterLineage::Unrelated)) => {
             "another cluster than the invitation".to_owned()
@@ -174,6 +175,21 @@ fn check_member(invitation: &Invitation, member: Member, data: &Path) -> Outcome
         data.display(),
         quoted(&data.to_string_lossy())
     )))
+}
+
+/// Fails if a shared invitation would lock a member out of its cluster, by replacing the certificate authority.
+fn check_authority(invitation: &Invitation, data: &Path) -> Outcome {
+    let folder = data.join(FOLDER);
+    match fs::read_to_string(folder.join(AUTHORITY)) {
+        Ok(trusted) if invitation.files.get(AUTHORITY) != Some(&trusted) => {
+            Err(Failure::refused(format!(
+                "the invitation is from another run of `hark init` than the one with which this node has joined; leave out \
+                 --join. To change the secret of all nodes, stop them and delete {} on each",
+                folder.display()
+            )))
+        }
+        _ => Ok(()),
+    }
 }
 
 impl PendingInvitation {

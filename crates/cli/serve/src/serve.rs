@@ -131,7 +131,9 @@ async fn run_node(
     };
 
     // Stored only now, when this process has the lock of the data directory.
-    if let Err(why) = invitation::keep_address(given) {
+    if let Some(host) = &plan.cluster.advertise
+        && let Err(why) = invitation::keep_address(given, host)
+    {
         tracing::warn!(target: TARGET, why, "later starts need --advertise again");
     }
     invitation::warn_of_other_cluster(given, node.member);

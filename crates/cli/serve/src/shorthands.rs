@@ -10,6 +10,7 @@ use model::NodeId;
 use node::{ListenAddress, peer_port_for};
 use reqwest::Url;
 use terminal::exit::{Failure, Outcome};
+use terminal::list::elements;
 use terminal::output::note;
 use user_input::peers_file::without_brackets;
 
@@ -67,7 +68,20 @@ impl ServeOptions {
             self.peer_port.get_or_insert_with(|| peer_port_for(port));
         }
         self.imply_hypercube();
+        self.warn_of_hidden_port();
         Ok(())
+    }
+
+    /// Warns if the other machines' nodes are named by the same client port that this node opens only on loopback. They
+    /// then name this node likewise, and cannot reach it.
+    fn warn_of_hidden_port(&self) {
+        let is_alike = |it: &PeerAddress| Some(it.port()) == self.address.port && !it.is_loopback();
+        let is_hidden = self.address.host.is_none() && self.http.is_none();
+        if is_hidden && elements(&self.peers).iter().any(is_alike) {
+            note(
+                "hark: warning: other machines cannot reach this node's --port; add --host 0.0.0.0",
+            );
+        }
     }
 
     /// Applies `--host` and `--port` to the client address, which may come from `--http`, a variable, a file or the
@@ -173,7 +187,6 @@ fn host_and_port(url: &str) -> Option<String> {
 mod tests {
     use clap::{Command, FromArgMatches as _};
     use expect_test::expect;
-    use terminal::list::elements;
 
     use super::*;
 

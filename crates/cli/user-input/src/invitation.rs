@@ -57,11 +57,8 @@ impl Invitation {
     }
 
     pub fn parse(text: &str) -> Result<Self, String> {
-        let damaged = |why: &str| {
-            format!(
-                "this is no complete invitation ({why}); copy the file of `hark node invite` again"
-            )
-        };
+        let damaged =
+            |why: &str| format!("this is no complete invitation ({why}); copy the file again");
         let (_, table) = hand_written::parse_toml::<Table>(text).map_err(|it| damaged(&it))?;
         match table.get("invitation").and_then(Value::as_integer) {
             Some(PERSONAL_FORMAT) if !table.contains_key("id") => {

@@ -24,9 +24,12 @@ use crate::session::Session;
 use crate::share::exchange::end_session;
 
 /// The response to an HTTP request on a Kafka port. Its body ends with the connection.
-const HTTP_REFUSAL: &[u8] =
-    b"HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nconnection: close\r\n\r\n\
-    This port is for Kafka clients. Send HTTP requests to the client port, 7070 by default.\n";
+const HTTP_REFUSAL: &str = concat!(
+    "HTTP/1.1 400 Bad Request\r\ncontent-type: application/json\r\nconnection: close\r\n\r\n",
+    r#"{"error":{"code":"invalid_request","message":"#,
+    r#""this port is for Kafka; send HTTP requests to the client port, 7070 by default"}}"#,
+    "\n"
+);
 
 /// A request or response with its permit for being in flight. The channels between the steps are unbounded, so only the
 /// permits limit their length.
@@ -58,7 +61,8 @@ pub(crate) async fn serve(service: Arc<KafkaService>, stream: Stream, connection
         log(&session, why);
     }
     if matches!(ended, Err(CloseReason::Http)) {
-        let _ = tokio::time::timeout(listener::LINGER, writer.write_all(HTTP_REFUSAL)).await;
+        let _ =
+            tokio::time::timeout(listener::LINGER, writer.write_all(HTTP_REFUSAL.as_bytes())).await;
     }
     Box::pin(end_session(&session)).await;
     let _ = tokio::time::timeout(listener::LINGER, writer.shutdown()).await;

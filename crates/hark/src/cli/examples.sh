@@ -209,6 +209,8 @@ unset HARK_LOAD_COUNT
 hark load events --rate 100 --duration 1s --receivers 2
 # Write a log for `hark analyze`
 hark load events --count 500 --log load.log
+# Send a text 100 times
+hark load events --count 100 --message hello
 
 # Check for 30 seconds that no message is lost, duplicated or reordered
 hark verify

@@ -71,7 +71,7 @@ const UNKNOWN_COMMANDS: [(&str, &str); 5] = [
     ),
     ("join", JOIN),
     (
-        "login",
+        "login logout",
         "each command logs in by itself: add --user NAME, or set HARK_USER and HARK_PASSWORD",
     ),
     ("version", "write `hark --version`"),
@@ -136,6 +136,9 @@ fn tip(error: &clap::Error, command: &str, words: &[&str]) -> Option<&'static st
         (ErrorKind::UnknownArgument, "node") if words.contains(&"invite") => {
             Some("name the new machine with --host, as in `hark node invite --host 192.0.2.7`")
         }
+        (ErrorKind::UnknownArgument, "init") => Some(
+            "`hark init` needs no addresses; each node names its peers, as in `hark serve --peers HOST`",
+        ),
         (ErrorKind::UnknownArgument, "user") => {
             Some("the command asks for a password, because other users can read a command line")
         }

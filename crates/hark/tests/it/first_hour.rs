@@ -159,6 +159,13 @@ fn each_mistake_names_its_way_out() {
         ("serve -v", 2, "--log-level debug"),
         ("-v", 2, "`hark --version`"),
         ("status -s localhost:1", 2, "--server HOST:PORT"),
+        ("init 192.0.2.1", 2, "needs no addresses"),
+        ("fleet status", 78, "-f peers.json"),
+        (
+            "serve --port 1 --peers 192.0.2.1:1 --rack=",
+            78,
+            "add --host 0.0.0.0",
+        ),
         ("login", 2, "--user NAME"),
         ("join localhost:1", 2, "`hark serve --join FILE`"),
         ("node join localhost:1", 2, "`hark serve --join FILE`"),

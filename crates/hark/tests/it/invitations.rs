@@ -156,6 +156,12 @@ fn one_shared_invitation_serves_all_nodes() {
     let late = machines.start(4, &format!("--join file --peers {}", nodes[0].peer()));
     until_read(&late, "news", "hello");
 
+    // A member keeps its keys if it gets the file of another run.
+    late.stop();
+    init("--dir other").exits(0);
+    let refused = run(&mut machines.serve(4, "--join ../0/other/cluster.invite"));
+    refused.exits(5).warns("another run of `hark init`");
+
     // A node with an invitation of its own keeps it.
     machines.deliver(&nodes[0], 5, "");
     machines.start(5, "--join file").stop();

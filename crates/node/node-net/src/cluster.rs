@@ -379,6 +379,8 @@ impl NodeCluster {
     fn describe_loss(&self, silent: &[NodeId]) -> String {
         if self.is_edge() {
             majority::AWAY.to_owned()
+        } else if self.control.view().hubs().count() == 2 {
+            format!("{}. {}", majority::lost(silent), majority::PAIR_ADVICE)
         } else {
             majority::lost(silent)
         }

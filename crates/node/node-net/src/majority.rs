@@ -29,6 +29,10 @@ impl QuorumMonitor {
 /// The message for an edge node that reaches too few hubs. This is a normal condition, not a fault.
 pub const AWAY: &str = "this edge node is away from its cluster. It serves gossip topics, and sends their messages when it is connected again";
 
+/// The advice for a cluster of two hubs, of which only one votes.
+pub const PAIR_ADVICE: &str = "To survive the failure of either of two nodes, add a third one, or use gossip mode: \
+    --default-mode gossip on both for new topics, and `hark topic mode TOPIC gossip` while both run for existing ones";
+
 /// Describes a lost majority: the silent voters, the operations that still work, and how to recover.
 pub fn lost(silent: &[NodeId]) -> String {
     let down = match silent {

@@ -60,7 +60,7 @@ impl DiscoveryClient {
     }
 
     /// Returns the host and port of the service.
-    pub(crate) fn address(&self) -> Option<crate::PeerAddress> {
+    pub fn address(&self) -> Option<crate::PeerAddress> {
         let host = self.url.host_str()?;
         let port = self.url.port_or_known_default()?;
         format!("{host}:{port}").parse().ok()

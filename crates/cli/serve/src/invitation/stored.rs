@@ -19,6 +19,8 @@ use crate::{ServeOptions, SettingSources};
 
 pub(super) const SETTINGS_FILE: &str = "settings.toml";
 const ISSUED_FILE: &str = "issued.toml";
+/// With a shared invitation, the host that the node has advertised at its last start.
+const FORMER_HOST_FILE: &str = "advertised";
 const ADVERTISE: &str = "advertise";
 
 /// The name and the text of each file.
@@ -78,8 +80,8 @@ impl ServeOptions {
             let current = former.and_then(|it| address_towards(&PeerAddress::new(it, 1)?));
             stored.advertise = current.map(|it| it.to_string()).or(stored.advertise);
         }
-        if issued.id.is_none() && self.advertise.is_none() {
-            stored.advertise = stored.advertise.or_else(|| self.detected_host());
+        if issued.id.is_none() && self.advertise.is_none() && stored.advertise.is_none() {
+            stored.advertise = self.detected_host(former_host(folder))?;
         }
 
         stored.sources = SettingSources::of_file(path, table.keys().cloned().collect());
@@ -166,18 +168,23 @@ pub(super) fn files(
     ])
 }
 
-/// Replaces the address in an accepted invitation with that of `--advertise`, so that a correction lasts. A variable or
-/// a settings file lasts by itself, and its value must not outlast it.
-pub(crate) fn keep_address(given: &ServeOptions) -> Result<(), String> {
-    let typed = given.advertise.as_deref();
-    let Some(host) = typed.filter(|_| given.sources.is_typed(ADVERTISE)) else {
-        return Ok(());
-    };
+/// Stores the `host` that an invited node advertises, for later starts.
+///
+/// A typed `--advertise` becomes a setting, so that a correction lasts. A variable or a settings file lasts by itself,
+/// and its value must not outlast it.
+pub(crate) fn keep_address(given: &ServeOptions, host: &str) -> Result<(), String> {
     let folder = given.data_directory().join(FOLDER);
-    let Some((_, settings)) = accepted(&folder)? else {
+    let Some((issued, settings)) = accepted(&folder)? else {
         return Ok(());
     };
-    if settings.get(ADVERTISE) == Some(&host.into()) {
+
+    if issued.id.is_none() && former_host(&folder).as_deref() != Some(host) {
+        let path = folder.join(FORMER_HOST_FILE);
+        let written = files::durable::replace(&path, host.as_bytes(), 0o600);
+        written.map_err(|why| format!("{}: {why}", path.display()))?;
+    }
+
+    if !given.sources.is_typed(ADVERTISE) || settings.get(ADVERTISE) == Some(&host.into()) {
         return Ok(());
     }
 
@@ -187,6 +194,11 @@ pub(crate) fn keep_address(given: &ServeOptions) -> Result<(), String> {
         files::durable::replace(&path, edited.as_bytes(), 0o600)
     });
     written.map_err(|why| format!("{}: {why}", path.display()))
+}
+
+fn former_host(folder: &Path) -> Option<String> {
+    let text = std::fs::read_to_string(folder.join(FORMER_HOST_FILE)).ok()?;
+    Some(text.trim().to_owned())
 }
 
 /// Sets the address in the text of a settings file, and keeps the user's comments. The file has only one table.

@@ -252,6 +252,14 @@ impl ClusterFormation {
             return "; open each node's peer port in the firewall, for TCP and UDP";
         }
 
+        let is_remote = |it: &PeerAddress| it.literal().is_some() && !it.is_loopback();
+        let has_silent_remote = (self.peers.iter()).any(|(address, peer)| {
+            is_remote(address) && matches!(peer.state, PeerState::Silence(_))
+        });
+        if has_silent_remote && self.address.is_loopback() && !self.rules.joins_only {
+            return "; nodes on several machines need a secret: run `hark init` once, and give its file to each with --join";
+        }
+
         let mut list = self.list.iter().flatten();
         if self.has_met_a_member || list.any(|entry| entry.addresses.is_err()) {
             return "";

@@ -294,6 +294,25 @@ fn a_rejected_handshake_blocks_founding() {
     }
 }
 
+#[test]
+fn a_node_on_loopback_with_a_silent_remote_peer_is_told_about_the_secret() {
+    let own = address("127.0.0.1:7946");
+    let mut formation = ClusterFormation::new(candidate(2), own, RULES, Instant::ZERO);
+    let peer = address("192.0.2.1:7946");
+    let source = ResolvedSource {
+        written: peer.to_string(),
+        addresses: Ok(vec![peer.clone()]),
+    };
+    for input in [
+        Input::Listed(vec![source]),
+        Input::Silent(peer, "refused".to_owned()),
+    ] {
+        formation.handle(Instant::ZERO, input);
+    }
+
+    assert!(formation.advice().contains("`hark init`"));
+}
+
 /// The peer runs and may have a cluster, so `--bootstrap` would be bad advice.
 #[test]
 fn a_closed_peer_port_is_named_instead_of_bootstrap() {
