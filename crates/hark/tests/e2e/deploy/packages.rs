@@ -84,7 +84,7 @@ fn the_package_runs_the_job(shell: &Shell) {
     on(
         shell,
         "a",
-        "nm /usr/bin/hark 2>&1 | grep 'no symbols'; nm /usr/lib/debug/.build-id/*/*.debug | grep -cw main",
+        "nm /usr/bin/hark 2>&1 | grep 'no symbols'; nm /usr/lib/debug/usr/bin/hark.debug | grep -cw main",
     );
     // The node restarts after an upgrade and after a crash.
     let pid = || on(shell, "a", "systemctl show -p MainPID --value hark");
