@@ -40,10 +40,8 @@ impl ServeOptions {
 
         let targets = self.targets();
         let routes = Vec::from_iter(targets.iter().filter_map(Route::to));
-        if routes.len() == targets.len()
-            && !routes.is_empty()
-            && routes.iter().all(Route::is_loopback)
-        {
+        let on_loopback = routes.iter().filter(|it| it.is_loopback()).count();
+        if !targets.is_empty() && on_loopback == targets.len() {
             return Ok(None);
         }
 
@@ -85,11 +83,14 @@ impl Route {
             };
             let socket = UdpSocket::bind((any, 0)).ok()?;
             socket.connect(to).ok()?;
+
+            // Binding alone proves nothing, because `ip_nonlocal_bind` allows it for any address.
+            let from_itself = UdpSocket::bind((to.ip(), 0)).and_then(|it| it.connect(to));
             Some(Self {
                 to: peer.clone(),
                 destination: to.ip(),
                 source: socket.local_addr().ok()?.ip(),
-                is_own: UdpSocket::bind((to.ip(), 0)).is_ok(),
+                is_own: from_itself.is_ok(),
             })
         })
     }
