@@ -158,7 +158,7 @@ fn a_pair_in_leader_mode_says_how_to_survive_either_failure() {
     let _second = pair.listening(1, second.arg("--peers").args(&pair.peer));
     until("the second broker warns", || {
         let printed = fs::read_to_string(&log).unwrap();
-        printed.contains("start both with --default-mode gossip")
+        printed.contains("--default-mode gossip on both")
     });
 
     // Each broker leads one of the partitions.
@@ -174,4 +174,10 @@ fn a_pair_in_leader_mode_says_how_to_survive_either_failure() {
             refusal.contains("add a third one, or put the topic in gossip mode")
         });
     }
+
+    let url = format!("http://{}/publish", pair.http[1]);
+    let body = json!({"topic": "new", "message": "late"});
+    until("the error for a new topic names the remedy", || {
+        post_json(&url, &body).body.contains("add a third one")
+    });
 }
