@@ -146,17 +146,19 @@ pub(crate) async fn poll(
         Box::pin(wait_in_group(&door, &reader, poll, options)).await
     } else {
         let options = read_options(&door, query.prefer.as_ref(), query.order)?;
+        let starts_at_end = query.starts_at_end();
         let keyed = query.take_keyed()?;
-        let poll = plain_poll(topic, query, door.client().now())?;
+        let poll = plain_poll(topic.clone(), query, door.client().now())?;
         if reader.is_head() {
-            return head(&door, &poll.topic).await;
+            return head(&door, &topic).await;
         }
 
-        reader.check_stored_locally(&door, &poll.topic)?;
-        match keyed {
-            None => Box::pin(wait(&door, &reader, poll, options)).await,
-            Some(keyed) => Box::pin(wait_keyed(&door, &reader, poll, options, keyed)).await,
-        }
+        reader.check_stored_locally(&door, &topic)?;
+        let polled = match keyed {
+            None => Box::pin(wait(&door, &reader, poll, options)).await?,
+            Some(keyed) => Box::pin(wait_keyed(&door, &reader, poll, options, keyed)).await?,
+        };
+        respond(&door, topic, polled, None, starts_at_end)
     }
 }
 
@@ -175,6 +177,11 @@ impl PollQuery {
             )),
             (None, None) => Err(HttpError::invalid_query("missing field `topic`")),
         }
+    }
+
+    /// Returns true if the poll starts at the end because it names no start. An empty response then has [`START_HINT`].
+    fn starts_at_end(&self) -> bool {
+        self.group.is_none() && self.cursor.is_none() && self.from.is_none()
     }
 
     fn take_keyed(&mut self) -> Result<Option<Box<KeyedRead>>, HttpError> {
@@ -281,15 +288,17 @@ pub(crate) fn group_poll(
     Ok((poll, options))
 }
 
-async fn wait(door: &Door, reader: &Reader, poll: PollRequest, options: ReadOptions) -> Reply {
-    let topic = poll.topic.clone();
-    let read = ReaderTopics::One(&topic, poll.partitions.as_deref());
+async fn wait(
+    door: &Door,
+    reader: &Reader,
+    poll: PollRequest,
+    options: ReadOptions,
+) -> Result<PollResponse, HttpError> {
+    let read = ReaderTopics::One(&poll.topic, poll.partitions.as_deref());
     let _memory = door.reserve_reader(read, None).await?;
-    let starts_at_end = matches!(poll.start, ReadStart::Latest);
     let polled = door.client().poll(options.request(door, poll));
     reader.connection.allow_parking();
-    let polled = door.wait_for_records(polled).await??;
-    respond(door, topic, polled, None, starts_at_end)
+    Ok(door.wait_for_records(polled).await??)
 }
 
 async fn wait_keyed(
@@ -298,21 +307,19 @@ async fn wait_keyed(
     mut poll: PollRequest,
     options: ReadOptions,
     keyed: Box<KeyedRead>,
-) -> Reply {
+) -> Result<PollResponse, HttpError> {
     let topic = poll.topic.clone();
     let partitions = poll.partitions.as_deref();
     let _memory = door
         .reserve_reader(ReaderTopics::One(&topic, partitions), None)
         .await?;
-    let starts_at_end = matches!(poll.start, ReadStart::Latest);
     poll.start = keyed.start(door, &topic, partitions, poll.start).await?;
     let polled = match &keyed.filter {
         Some(filter) => door.poll_filtered(poll, options, filter),
         None => door.client().poll(options.request(door, poll)),
     };
     reader.connection.allow_parking();
-    let polled = door.wait_for_records(polled).await??;
-    respond(door, topic, polled, None, starts_at_end)
+    Ok(door.wait_for_records(polled).await??)
 }
 
 async fn wait_in_group(

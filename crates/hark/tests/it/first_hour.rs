@@ -260,7 +260,9 @@ fn a_request_that_shows_no_message_says_why() {
     for topics in ["news", "n*"] {
         let poll = |more| http::get(&url(&format!("poll?topic={topics}&timeout_ms=0{more}"))).ok();
         assert!(poll("").contains("add from=earliest"));
-        assert!(!poll("&from=earliest").contains("hint"));
+        for start in ["&from=earliest", "&from=latest", "&from=last:1&key=other"] {
+            assert!(!poll(start).contains("hint"), "{start}");
+        }
     }
 
     let subscribed = http::post(&url("subscribe"), "text/plain", r#"{"topic":"news"}"#).ok();

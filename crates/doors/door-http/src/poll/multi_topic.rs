@@ -35,7 +35,7 @@ pub(super) async fn poll(
     let _memory = door.reserve_reader(read, member).await?;
 
     let has_ids = query.topic_ids == Some(true);
-    let starts_at_end = query.group.is_none() && query.cursor.is_none() && query.from.is_none();
+    let starts_at_end = query.starts_at_end();
     let polled = if query.group.is_some() {
         reader.refuse_link("a browser reads for a group with POST /poll")?;
         let poll = group_poll(door, topics, query)?;
