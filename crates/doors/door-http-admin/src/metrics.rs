@@ -80,20 +80,16 @@ fn clients(page: &mut MetricsPage, door: &Door) {
 
 fn local_topics(page: &mut MetricsPage, monitor: &ClusterMonitor) {
     let help = "Partitions that this node leads, of each topic that it stores";
-    page.gauge("topic_partitions_led", help);
-    for (topic, led) in monitor.local_topics(SERIES_MAX) {
-        page.labelled(&[("topic", &topic)], led);
-    }
+    page.gauge("topic_partitions_led", help)
+        .by_topic(monitor.local_topics());
 }
 
 fn publishers(page: &mut MetricsPage, monitor: &ClusterMonitor) {
     let help = "Clients that published to a topic through this node in the last five minutes";
-    page.gauge("topic_publishers", help);
     let topics = monitor.active_publishers(PUBLISHER_PERIOD).into_iter();
     let mut topics = BinaryHeap::from_iter(topics.map(|(topic, count)| (count, Reverse(topic))));
-    for (count, Reverse(topic)) in std::iter::from_fn(|| topics.pop()).take(SERIES_MAX) {
-        page.labelled(&[("topic", &topic)], count);
-    }
+    let busiest = std::iter::from_fn(|| topics.pop()).map(|(count, Reverse(topic))| (topic, count));
+    page.gauge("topic_publishers", help).by_topic(busiest);
 }
 
 fn scheduled(page: &mut MetricsPage, monitor: &ClusterMonitor) {

@@ -193,12 +193,11 @@ impl ClusterMonitor {
         self.0.publish.active_publishers(period)
     }
 
-    /// Returns up to `count` topics of which this node has a replica, each with the number of partitions that it leads.
-    pub fn local_topics(&self, count: usize) -> Vec<(TopicName, usize)> {
+    /// Returns the topics of which this node has a replica, each with the number of partitions that it leads.
+    pub fn local_topics(&self) -> Vec<(TopicName, usize)> {
         let topics = self.0.topics.all();
         let local = topics.iter().filter(|it| it.replicas().next().is_some());
-        let counted = local.map(|it| (it.name.clone(), it.led_count()));
-        counted.take(count).collect()
+        local.map(|it| (it.name.clone(), it.led_count())).collect()
     }
 
     /// Describes about `count` of the groups that this node coordinates, and other ones at the next call.

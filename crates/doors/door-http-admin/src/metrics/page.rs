@@ -5,6 +5,9 @@ use std::fmt::{Debug, Display, Write as _};
 use std::iter::once;
 
 use broker::{Client, Resource};
+use model::TopicName;
+
+use super::SERIES_MAX;
 
 /// A page of metrics. Every name gets the prefix `hark_`.
 #[derive(Debug, Default)]
@@ -52,6 +55,15 @@ impl MetricsPage {
         let labels = (labels.iter()).map(|(name, value)| format!("{name}=\"{}\"", escaped(*value)));
         let labels = Vec::from_iter(labels).join(",");
         let _ = writeln!(self.text, "{}{{{labels}}} {number:?}", self.name);
+    }
+
+    /// Adds a sample for each of the first [`SERIES_MAX`] topics that the reader may see.
+    pub(super) fn by_topic(&mut self, samples: impl IntoIterator<Item = (TopicName, usize)>) {
+        let samples = samples.into_iter();
+        let visible = samples.filter(|(topic, _)| !self.is_hidden("topic", topic));
+        for (topic, number) in Vec::from_iter(visible.take(SERIES_MAX)) {
+            self.labelled(&[("topic", &topic)], number);
+        }
     }
 
     pub(super) fn finish(self) -> String {
