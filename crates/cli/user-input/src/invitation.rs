@@ -32,7 +32,7 @@ pub const OWN_INVITATION: &str = "own.invite";
 /// The name of the file that replaces [`OWN_INVITATION`] if the node rejects that invitation. It contains the reason.
 pub const OWN_REFUSAL: &str = "own.refusal";
 
-#[derive(Clone, PartialEq, Deserialize)]
+#[derive(Clone, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub struct Invitation {
     /// The id in the node's certificate, or `None` if all nodes share this invitation.

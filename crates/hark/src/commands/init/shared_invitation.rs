@@ -7,7 +7,6 @@ use peer::pki::{self, Authority, CertHolder};
 use serde_json::json;
 use terminal::exit::{FailureContext as _, Outcome};
 use terminal::output::{Out, note};
-use toml::Table;
 use user_input::invitation::Invitation;
 use user_input::settings::Settings;
 
@@ -43,12 +42,8 @@ fn issue(dir: &Path) -> Result<Invitation, SecurityError> {
     let issued = Authority::load(dir)?.node_files(dir, CertHolder::Any)?;
     let files = issued.into_iter().map(|it| (it.name, it.text.to_string()));
     Ok(Invitation {
-        id: None,
-        cluster: None,
-        storage_key: None,
-        is_address_found: false,
-        serve: Table::new(),
         files: files.collect(),
+        ..Invitation::default()
     })
 }
 

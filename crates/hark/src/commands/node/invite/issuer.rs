@@ -194,10 +194,9 @@ impl CertificateIssuer {
         Ok(Invitation {
             id: Some(id.0),
             cluster: status.and_then(|it| it.cluster.cluster.clone()),
-            storage_key: None,
-            is_address_found: false,
             serve,
             files: issued.map_err(failed)?.iter().map(entry).collect(),
+            ..Invitation::default()
         })
     }
 }
