@@ -170,6 +170,29 @@ fn one_shared_invitation_serves_all_nodes() {
 }
 
 #[test]
+fn a_node_that_has_lost_its_directory_names_its_former_id() {
+    let machines = Machines::new(11);
+    let first = machines.start(0, "");
+    machines.deliver(&first, 1, "");
+    let second = machines.start(1, "--join file");
+    first.ok("pub news hello");
+
+    run(hark("init").current_dir(machines.home(0))).exits(0);
+    let options = format!(
+        "--join ../0/hark-cluster/cluster.invite --peers {} --peer-address {}:7946",
+        second.peer(),
+        machines.host(2)
+    );
+    let printed = machines.start(2, &options).stop();
+    assert!(!printed.contains("node remove"), "{printed}");
+
+    fs::remove_dir_all(machines.home(2).join("data")).unwrap();
+    let printed = machines.start(2, &options).stop();
+    assert!(printed.contains("node remove 2"), "{printed}");
+    first.ok("node remove 2 --yes");
+}
+
+#[test]
 fn an_invitation_of_an_earlier_cluster_causes_a_warning() {
     let machines = Machines::new(10);
     let first = machines.start(0, "");
@@ -394,6 +417,27 @@ fn an_address_that_is_corrected_at_one_start_lasts() {
 
     assert_eq!(machines.start(1, "").peer(), format!("{corrected}:7946"));
     assert!(fs::read_to_string(settings).unwrap().contains("# Mine."));
+}
+
+#[test]
+fn the_first_node_detects_its_address_again_at_each_start() {
+    let machines = Machines::new(12);
+    let first = machines.start(0, "");
+    machines.deliver(&first, 1, "");
+    first.stop();
+
+    // The route to any loopback address starts at 127.0.0.1, so the node sees this one as lost.
+    let lost = format!("advertise = \"{}\"", machines.host(9));
+    for name in ["settings.toml", "issued.toml"] {
+        let file = machines.home(0).join("data/invitation").join(name);
+        let text = fs::read_to_string(&file).unwrap();
+        let changed = text.replace("advertise = \"127.0.0.1\"", &lost);
+        assert_ne!(changed, text);
+        fs::write(file, changed).unwrap();
+    }
+
+    let first = machines.start(0, "");
+    assert!(first.peer().starts_with("127.0.0.1:"), "{}", first.peer());
 }
 
 #[test]

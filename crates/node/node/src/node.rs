@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::Broker;
+use catalog::Catalog;
 use control::{Control, ControlDeps, LoadedControl, Member};
 use door::Door;
 use futures_util::future::LocalBoxFuture;
@@ -183,9 +184,11 @@ impl Node {
         let broker = &self.broker;
         let control = &self.control;
         let links = &self.links;
+        let id = self.member.raft_id.node();
+        let door = self.doors.door.clone();
         let reported = self
             .registration
-            .report(broker, control, self.doors.door.clone(), on_event);
+            .report(id, broker, control, door, on_event);
         let mut outcome = Ok(());
         let until = async {
             tokio::select! {
@@ -299,6 +302,7 @@ impl Registration {
     /// `Break`.
     async fn report(
         mut self,
+        id: NodeId,
         broker: &Broker,
         control: &Control,
         door: Door,
@@ -314,18 +318,37 @@ impl Registration {
             Ok(registered) => registered,
             Err(_) => self.wait().await,
         };
-        let event = registered.map(|entry| Event::Registered {
-            entry,
-            nodes: control.view().nodes().count(),
-            hubs: control.view().hubs().count(),
-            login: door.client().login_mode().as_str().to_owned(),
-            warnings: door.warnings(),
-        });
-        match event {
-            Ok(event) => on_event(event).map_break(Ok),
-            Err(failure) => ControlFlow::Break(Err(failure)),
+        let entry = match registered {
+            Ok(entry) => entry,
+            Err(failure) => return ControlFlow::Break(Err(failure)),
+        };
+
+        let catalog = control.view();
+        let mut warnings = door.warnings();
+        if entry == JoinOutcome::Joined {
+            warnings.extend(displaced_hub_warning(&catalog, id));
         }
+        let event = Event::Registered {
+            entry,
+            nodes: catalog.nodes().count(),
+            hubs: catalog.hubs().count(),
+            login: door.client().login_mode().as_str().to_owned(),
+            warnings,
+        };
+        on_event(event).map_break(Ok)
     }
+}
+
+/// Returns a warning if another hub is registered with the peer address of the new node `id`. Usually the machine has lost
+/// its data directory, and with it its id.
+fn displaced_hub_warning(catalog: &Catalog, id: NodeId) -> Option<String> {
+    let address = &catalog.node(id)?.addresses.peer;
+    let mut others = catalog.hubs().filter(|hub| hub.id != id);
+    let displaced = others.find(|hub| hub.addresses.peer == *address)?.id;
+    Some(format!(
+        "this is the new node {id}, but node {displaced} had its address {address} and remains a member. If that node's \
+         data directory is lost, run `hark node remove {displaced}`. Otherwise start it with its own --data"
+    ))
 }
 
 /// Returns a callback that adds the addresses in a discovery map to the address book.
