@@ -12,6 +12,8 @@ use crate::{has_programs, passes_probe, program};
 
 /// The environment variable that passes the mount point to the child process.
 const MOUNT_POINT_VARIABLE: &str = "HARK_TEST_SMALL_DISK";
+/// The environment variable with the command that starts a test program of another architecture, such as `qemu-aarch64`.
+const RUNNER_VARIABLE: &str = "HARK_TEST_RUNNER";
 const NOT_MOUNTED: i32 = 77;
 const IMAGE_BYTES: u64 = 320 << 20;
 
@@ -139,7 +141,7 @@ fn run_inside(file_system: FileSystem, test: &str) -> io::Result<Output> {
     let prepare = file_system.prepare();
     let script = format!(
         "mount -t \"$0\" {options} \"$1\" \"$2\" && {prepare} || exit {NOT_MOUNTED}
-         exec \"$3\" --exact \"$4\" --nocapture"
+         exec ${RUNNER_VARIABLE} \"$3\" --exact \"$4\" --nocapture"
     );
     unshare(file_system)
         .args(["sh", "-c", &script])
