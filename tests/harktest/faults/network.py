@@ -1,5 +1,6 @@
 """A private network whose links can be cut: one namespace for each node, joined by a bridge. Needs Linux and root."""
 
+import atexit
 import itertools
 import os
 from collections.abc import Iterator
@@ -25,6 +26,11 @@ class Network:
 
     def __enter__(self) -> Self:
         """Moves the stopped nodes into the network."""
+        # Clients outlive the network, and keep reconnecting. Without this route, their packets would leave the machine.
+        fallback = f"unreachable {self._subnet}.0/24 metric 1000"
+        ip(f"route replace {fallback}")
+        atexit.register(ip, f"route del {fallback}")
+
         with ExitStack() as cleanup:
             # In the host's namespace, the firewall might drop bridged traffic.
             hub, host = f"{self._name}b", f"{self._name}h"
