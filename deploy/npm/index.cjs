@@ -13,6 +13,8 @@ const program = join(__dirname, "hark");
 
 /** @type {typeof import("./types.d.ts").startNode} */
 async function startNode(options = [], { timeout = 30_000 } = {}) {
+	if (!Array.isArray(options)) throw new TypeError('startNode takes its options as an array, as in ["--retention", "1h"]');
+
 	// In its own session, the supervisor survives a signal to this process group, and can clean up.
 	const supervisor = spawn("/bin/sh", [join(__dirname, "temporary-node"), program, ...options], { detached: true });
 	await once(supervisor, "spawn");

@@ -1,3 +1,5 @@
+/// <reference lib="esnext.disposable" />
+
 /** An empty node on free ports. It ends with `stop`, with the scope of `await using`, or with this process. */
 export interface HarkNode extends AsyncDisposable {
 	/** The URL for HTTP and gRPC clients, as in `http://127.0.0.1:40123`. */

@@ -39,6 +39,21 @@ def test_each_node_is_new_and_gets_the_options(hark_node):
         last(hark_node, "orders")
 """
 PYTHON_START = "import sys, hark_server; node = hark_server.Node(*sys.argv[1:]); print(node.url, flush=True); sys.stdin.read()"
+PYTHON_FORKS = """
+import os, sys, urllib.request, hark_server
+
+with hark_server.Node() as node:
+    if os.fork() == 0:
+        sys.exit()
+    os.wait()
+    urllib.request.urlopen(f"{node.url}/healthz")
+
+    # This child outlives the application, which does not stop its node.
+    if os.fork() == 0:
+        print("forked", flush=True)
+        sys.stdin.read()
+    os._exit(0)
+"""
 NODE_START = """const node = await (await import("hark-server")).startNode(process.argv.slice(1));
 console.log(node.url);
 process.stdin.resume();"""
@@ -46,8 +61,8 @@ process.stdin.resume();"""
 
 @pytest.fixture
 def home() -> Iterator[Path]:
-    """A directory for the application. Its nodes keep their data in `tmp`."""
-    with tempfile.TemporaryDirectory(prefix="hark packages ") as directory:
+    """A directory for the application. Its nodes keep their data in `tmp`. Matrix builds have paths with `=`."""
+    with tempfile.TemporaryDirectory(prefix="hark packages os=linux ") as directory:
         Path(directory, "tmp").mkdir()
         yield Path(directory)
 
@@ -60,12 +75,14 @@ def test_the_wheel(home: Path) -> None:
 
     check_program(home / "venv/bin/hark", [*in_home(home), python, "-c", PYTHON_START])
     check_clean_up(home, [python, "-c", PYTHON_START])
+    check_forks(home, python)
+    check_target_directory(home, wheel)
 
     # The libraries come from the tests' environment, so that no registry is needed.
     [installed] = home.glob("venv/lib/*/site-packages")
     (home / "test_manual.py").write_text(example("python"))
     (home / "test_doors.py").write_text(ALL_DOORS)
-    report = run([*in_home(home), f"PYTHONPATH={installed}:{ROOT / 'clients/python'}", sys.executable, "-m", "pytest"])
+    report = run([*in_home(home, f"PYTHONPATH={installed}:{ROOT / 'clients/python'}"), sys.executable, "-m", "pytest"])
     assert "3 passed" in report
     assert not leftovers(home)
 
@@ -77,6 +94,8 @@ def test_the_npm_package(home: Path) -> None:
     start = ["node", "--input-type=module", "--eval", NODE_START, "--"]
     check_program(home / "node_modules/.bin/hark", [*in_home(home), *start])
     check_clean_up(home, start)
+    with pytest.raises(NotYet, match="TypeError: .* array"):
+        run([*in_home(home), "node", "--eval", 'require("hark-server").startNode("--retention", "1h")'])
 
     (home / "manual.test.mjs").write_text(example("js"))
     assert "# pass 1" in run([*in_home(home), "node", "--test", "--test-reporter=tap", "manual.test.mjs"])
@@ -108,14 +127,34 @@ def check_clean_up(home: Path, start: Command) -> None:
     until("the node of the killed application is gone", lambda: not leftovers(home))
 
 
+def check_forks(home: Path, python: Path) -> None:
+    """Checks that a forked process neither stops the application's node nor keeps it alive."""
+    pipe = subprocess.PIPE
+    command = [*in_home(home), python, "-c", PYTHON_FORKS]
+    with subprocess.Popen(command, stdin=pipe, stdout=pipe, env=ENVIRONMENT) as application:
+        assert application.stdout and application.stdout.readline() == b"forked\n"
+        until("the node has ended with the parent", lambda: not leftovers(home))
+
+
+def check_target_directory(home: Path, wheel: str) -> None:
+    """Checks that `pip install --target` uses its own program, although the recorded path leads to that of the venv."""
+    target = home / "venv/opt/libraries"
+    run([sys.executable, "-m", "pip", "install", "--no-index", "--no-compile", "--target", target, wheel])
+
+    found = run(["env", f"--chdir={target}", sys.executable, "-c", "import hark_server; print(hark_server.program())"])
+    assert Path(found.strip()).samefile(target / "bin/hark")
+
+
 def package(kind: str, home: Path) -> str:
     variables = [f"HARK_PACKAGES={kind}", f"HARK_LICENSES={ROOT / 'LICENSE'}"]
     return run(["env", *variables, ROOT / "deploy/package", OPTIONS.hark, home / "dist"]).strip()
 
 
-def in_home(home: Path) -> Command:
+def in_home(home: Path, *variables: str) -> Command:
     """Returns the start of a command, with a developer's setting that would keep a node from starting."""
-    return ["env", f"--chdir={home}", f"TMPDIR={home / 'tmp'}", "HARK_STORE=none"]
+    # `env` would read a program's path with `=` as a variable. The shell runs it, with none of the system's tools in PATH.
+    shell = ["sh", "-c", 'program=$(command -v "$0"); PATH=/nowhere exec "$program" "$@"']
+    return ["env", f"--chdir={home}", f"TMPDIR={home / 'tmp'}", "HARK_STORE=none", *variables, *shell]
 
 
 def example(language: str) -> str:

@@ -35,11 +35,17 @@ class Node:
             # In its own session, the supervisor survives a signal to this process group, and can clean up.
             self._supervisor = subprocess.Popen(
                 ["/bin/sh", _SUPERVISOR, program(), *options],
+                bufsize=0,
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=errors,
                 start_new_session=True,
             )
+            assert self._supervisor.stdin
+            self._stop_pipe = self._supervisor.stdin
+            # A forked process must neither stop the node nor keep it alive.
+            os.register_at_fork(after_in_child=self._stop_pipe.close)
+
             try:
                 banner = self._read_banner(errors, timeout)
             except BaseException:
@@ -57,9 +63,9 @@ class Node:
         self.stop()
 
     def stop(self) -> None:
-        """Ends the node and deletes its data. Further calls do nothing."""
-        if self._supervisor.returncode is None:
-            # Closing the pipe would not do, because a forked process may have a copy of it.
+        """Ends the node and deletes its data. Further calls do nothing, and neither do calls in a forked process."""
+        if not self._stop_pipe.closed:
+            # Closing the pipe would not do, because a process that C code has forked may have a copy of it.
             self._supervisor.communicate(b"\n")
 
     def _read_banner(self, errors: IO[bytes], timeout: float) -> dict[str, str]:
@@ -83,8 +89,8 @@ class Node:
 def program() -> Path:
     """Returns the path of the `hark` program of this package."""
     installed = [Path(it.locate()) for it in metadata.files("hark-server") or [] if it.name == "hark"]
-    # `pip install --target` records a wrong path.
-    candidates = [*installed, Path(__file__).parents[1] / "bin/hark"]
+    # `pip install --target` records a wrong path, at which another installation may have its program.
+    candidates = [Path(__file__).parents[1] / "bin/hark", *installed]
     for path in candidates:
         if path.is_file():
             return path.resolve()
