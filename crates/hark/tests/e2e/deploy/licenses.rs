@@ -43,7 +43,7 @@ fn every_package_has_the_licences_of_all_libraries() {
     // Package a tiny program instead of Hark, which is slow to compress.
     shell.ok(r#"export HARK_LICENSES=$PWD/licenses
         echo 'int puts(const char *); int main(void) { puts("hark 1.0"); return 0; }' | cc -x c -o program -
-        "$ROOT"/deploy/package program dist
+        HARK_PACKAGES='deb tarball' "$ROOT"/deploy/package program dist
         dpkg-deb --extract dist/hark_*.deb deb
         tar -xf dist/hark-1.0-linux-$(uname -m).tar.gz
         (cd "$ROOT"; deploy/image-root "$OLDPWD/program" "$OLDPWD/image")

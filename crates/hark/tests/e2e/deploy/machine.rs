@@ -121,7 +121,7 @@ fn the_manual_works_as_printed_and_a_failed_step_leaves_the_service_running() {
         return;
     };
     // The licences take long to collect, and have a test of their own.
-    let package = r#"HARK_LICENSES="$ROOT"/LICENSE "$ROOT"/deploy/package program dist"#;
+    let package = r#"HARK_PACKAGES='deb tarball' HARK_LICENSES="$ROOT"/LICENSE "$ROOT"/deploy/package program dist"#;
     let build = scaled(LAUNCHER, r#"strip -o program "$PROGRAM""#);
     machine.shell.ok(&format!("{build}\n{package}"));
     let job =

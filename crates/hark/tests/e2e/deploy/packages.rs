@@ -36,7 +36,9 @@ fn packages_run_on_bare_machines_alone_and_as_a_fleet() {
         return;
     }
     shell.at_end("docker rm --force $NAME-{a,b,c}; docker network rm $NAME");
-    shell.ok(&format!("\"$ROOT\"/deploy/package '{HARK}' dist"));
+    shell.ok(&format!(
+        "HARK_PACKAGES='deb tarball' \"$ROOT\"/deploy/package '{HARK}' dist"
+    ));
     shell.ok(BOOT);
     shell.set("PATH", shell.ok("echo $PWD/bin:$PATH"));
     shell.until("hark fleet -f peers.json run true");
