@@ -10,6 +10,8 @@ const { clearTimeout, setTimeout } = require("node:timers");
 /** @import { Socket } from "node:net" */
 
 const program = join(__dirname, "hark");
+// A timer with a longer delay fires at once.
+const DELAY_MAX = 2 ** 31 - 1;
 
 /** @type {typeof import("./types.d.ts").startNode} */
 async function startNode(options = [], { timeout = 30_000 } = {}) {
@@ -49,7 +51,7 @@ async function startNode(options = [], { timeout = 30_000 } = {}) {
 function firstLine({ stdout }, timeout) {
 	/** @type {PromiseWithResolvers<string>} */
 	const { promise, resolve, reject } = Promise.withResolvers();
-	const timer = setTimeout(() => reject(new Error(`it was not ready after ${timeout} ms`)), timeout);
+	const timer = setTimeout(() => reject(new Error(`it was not ready after ${timeout} ms`)), Math.min(timeout, DELAY_MAX));
 
 	let output = "";
 	stdout.setEncoding("utf8").on("data", (text) => {
