@@ -6,7 +6,8 @@
 //! after the marks are shared too. Otherwise one long-running job would make another coordinator repeat all later ones.
 //!
 //! Progress is shared only once it is on disk. A deposed coordinator numbers new messages differently from its successor,
-//! so it can take an ack for the wrong message. It can never store that.
+//! so it can take an ack for the wrong message. It can never store that. The definition waits for the first marks too, because
+//! without them a fallback coordinator would not know where the queue begins.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -145,18 +146,9 @@ impl QueueHost {
     /// Adopts the marks (gossiped offsets) of other coordinators, and shares this queue's own. Returns false if the
     /// queue's topic is not a gossip topic.
     pub(super) fn exchange_marks(&self, state: &mut HostState) -> bool {
-        let topics = &self.services.topics;
-        let progress = &self.services.progress;
-        let topic = state.queue.topic().filter(|_| !self.is_stopped());
-        let Some(topic) = topic.filter(|it| topics.gossip_by_name(it).is_some()) else {
+        let is_gossip = |topic| self.services.topics.gossip_by_name(topic).is_some();
+        if self.is_stopped() || !state.queue.topic().is_some_and(is_gossip) {
             return false;
-        };
-
-        let is_fallback = self.log.is_discarding();
-        // A fallback coordinator must not replace settings that were changed on the other side of the network
-        // partition.
-        if !is_fallback || progress.queue(&self.name).is_none() {
-            progress.define_queue(&self.name, Some((topic, state.queue.settings())));
         }
 
         self.adopt_marks(state);
@@ -198,7 +190,7 @@ impl QueueHost {
         }
     }
 
-    /// Shares the waiting report, if the state that it describes is on disk.
+    /// Shares the queue's definition and the waiting report, if the state that the report describes is on disk.
     pub(super) fn share_stored_progress(&self, state: &mut HostState) {
         let is_due = |it: &mut ProgressReport| state.queue.is_stored(it.barrier);
         let Some(report) = state
@@ -209,7 +201,16 @@ impl QueueHost {
             return;
         };
 
+        // A fallback coordinator must not replace settings that were changed on the other side of the network
+        // partition.
         let progress = &self.services.progress;
+        let is_fallback = self.log.is_discarding();
+        if let Some(topic) = state.queue.topic()
+            && (!is_fallback || progress.queue(&self.name).is_none())
+        {
+            progress.define_queue(&self.name, Some((topic, state.queue.settings())));
+        }
+
         progress.advance(&self.name, &report.marks);
         if let Some(ranges) = report.ranges {
             progress.finish_ranges(&self.name, ranges);

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use broker::{
-    Broker, ConsumedInput, LeaseAnswer, LeaseError, LeaseRequest, QueueSettingsChange,
-    TransactRequest, Verdict,
+    Broker, ConsumedInput, LeaseAnswer, LeaseError, LeaseRequest, NewQueue, QueueSettingsChange,
+    ReadStart, TransactRequest, Verdict,
 };
 use model::{Mode, NodeId};
 use parking_lot::Mutex;
@@ -265,6 +265,79 @@ async fn an_isolated_node_continues_a_backlog_from_before_a_change_of_mode() {
         send(alone, &["d1"]).await;
         let delivered = Vec::from_iter(work_until(alone, &["d1"]).await);
         assert_eq!(delivered, [expected, &["d1"]].concat());
+    }
+}
+
+/// Returns a cluster whose topic has "a1" from before a change to gossip mode.
+async fn with_backlog_in_predecessor() -> Cluster {
+    let cluster = Cluster::new(Mode::Leader).await;
+    let (_, broker) = cluster.node(0);
+    send(broker, &["a1"]).await;
+    broker.switch(&topic("t"), Mode::Gossip, None).await;
+    cluster.hub.until_switched(&cluster.nodes).await;
+    // Each node copies the predecessor.
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    cluster
+}
+
+fn take_from_new_queue() -> LeaseRequest {
+    LeaseRequest {
+        group: "new".to_owned(),
+        ..request(1, Duration::from_secs(60))
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_queue_that_its_isolated_coordinator_could_not_store_begins_at_the_earliest_message() {
+    // One of the three is the coordinator.
+    for index in 0..3 {
+        let cluster = with_backlog_in_predecessor().await;
+        let (id, alone) = cluster.node(index);
+
+        // The node has not noticed its isolation yet.
+        cluster.hub.part([id]);
+        let early = alone.take(take_from_new_queue());
+        let early = tokio::time::timeout(Duration::from_secs(2), early).await;
+        assert!(!matches!(early, Ok(Ok(_))), "{early:?}");
+
+        cluster.hub.move_to_minority(id);
+        let taken = until(
+            async || alone.take(take_from_new_queue()).await,
+            Result::is_ok,
+        )
+        .await;
+        assert_eq!(
+            Vec::from_iter(taken.unwrap().records.iter().map(text)),
+            ["a1"]
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_isolated_node_begins_an_unused_queue_at_its_start() {
+    for (start, expected) in [(ReadStart::Earliest, "a1"), (ReadStart::Latest, "b1")] {
+        for index in 0..3 {
+            let cluster = with_backlog_in_predecessor().await;
+            let (id, alone) = cluster.node(index);
+            let new = NewQueue {
+                name: "new".to_owned(),
+                topic: Some((topic("t"), start.clone())),
+                settings: QueueSettingsChange::default(),
+            };
+            alone.create_queue(new).await.unwrap();
+            // The coordinator shares the queue.
+            tokio::time::sleep(Duration::from_secs(10)).await;
+
+            cluster.hub.part([id]);
+            cluster.hub.move_to_minority(id);
+            send(alone, &["b1"]).await;
+            let taken = until(
+                async || alone.take(take_from_new_queue()).await,
+                Result::is_ok,
+            )
+            .await;
+            assert_eq!(text(&taken.unwrap().records[0]), expected);
+        }
     }
 }
 
