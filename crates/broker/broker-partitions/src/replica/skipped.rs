@@ -37,11 +37,14 @@ impl SkippedOffsets {
 
     /// Records the offsets that an appended batch skips, if it is the marker of a jump.
     pub(super) fn note(&self, batch: &Batch) {
+        let Some(range) = range_of(batch) else {
+            return;
+        };
+
+        // A jump whose write has failed is tried again from the same offset, possibly to a later one.
         let mut ranges = self.0.lock();
-        // The same marker is appended again if its first write failed.
-        if let Some(range) = range_of(batch).filter(|range| !ranges.contains(range)) {
-            *ranges = ranges.iter().cloned().chain([range]).collect();
-        }
+        let earlier = ranges.iter().filter(|it| it.end <= range.start).cloned();
+        *ranges = earlier.chain([range.clone()]).collect();
     }
 
     pub(super) fn truncate(&self, end: Offset) {
@@ -84,7 +87,27 @@ fn range_of(batch: &Batch) -> Option<Range<Offset>> {
 
 #[cfg(test)]
 mod tests {
+    use model::{LeaderEpoch, Timestamp};
+
     use super::*;
+    use crate::replica::jumps::epoch_start;
+
+    #[test]
+    fn a_retried_jump_replaces_the_failed_one() {
+        const E: u64 = OFFSETS_PER_EPOCH;
+        let offset = |at| Offset::new(at).unwrap();
+        let skipped = SkippedOffsets::default();
+        for (from, to) in [(0, E), (E + 5, 2 * E), (E + 5, 2 * E), (E + 5, 3 * E)] {
+            let marker = epoch_start(offset(from), Timestamp::default()).unwrap();
+            skipped.note(&marker.placed_at(offset(to), LeaderEpoch(0)));
+        }
+
+        let expected = [(0, E + 1), (E + 5, 3 * E + 1)];
+        assert_eq!(
+            skipped.ranges(),
+            expected.map(|(from, to)| (offset(from), offset(to)))
+        );
+    }
 
     #[test]
     fn jumps_after_the_change_are_late() {
