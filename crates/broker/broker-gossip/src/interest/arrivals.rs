@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use broker_topics::log_extent::LogExtent;
 use model::{Instant, Offset, PartitionId, TopicName};
 use sorted::SortedMap;
 use tasks::Backoff;
@@ -29,14 +30,6 @@ struct SubscribedTopic {
     arrived: u64,
 }
 
-/// The offsets of a local replica.
-#[derive(Debug, Clone, Copy)]
-struct ReplicaExtent {
-    id: PartitionId,
-    start: Offset,
-    end: Offset,
-}
-
 impl Gossip {
     pub(super) fn log_arrivals(&self, log: &mut ArrivalLog) {
         let own = self.directory.own();
@@ -46,11 +39,7 @@ impl Gossip {
         for name in own.subscriptions.keys() {
             let topic = self.topics.by_name(name);
             let replicas = topic.iter().flat_map(|it| it.replicas());
-            let extents = replicas.map(|it| ReplicaExtent {
-                id: it.id,
-                start: it.start(),
-                end: it.synced_end(),
-            });
+            let extents = replicas.map(|it| (it.id, LogExtent::of(&it)));
             log.observe(name, &Vec::from_iter(extents));
         }
 
@@ -70,18 +59,18 @@ impl ArrivalLog {
     }
 
     /// Counts the new records of a topic. The records that it has at the first call are not new.
-    fn observe(&mut self, name: &TopicName, replicas: &[ReplicaExtent]) {
+    fn observe(&mut self, name: &TopicName, replicas: &[(PartitionId, LogExtent)]) {
         let is_known = self.topics.contains_key(name);
         let topic = self.topics.entry(name.clone()).or_default();
 
-        for replica in replicas.iter().filter(|_| is_known) {
-            let before = topic.ends.get(&replica.id).copied().unwrap_or_default();
-            topic.arrived += replica
-                .end
-                .get()
-                .saturating_sub(before.max(replica.start).get());
+        for (id, log) in replicas.iter().filter(|_| is_known) {
+            let before = topic.ends.get(id).copied().unwrap_or_default();
+            topic.arrived += log.records(before..log.extent.end);
         }
-        topic.ends = replicas.iter().map(|it| (it.id, it.end)).collect();
+        topic.ends = replicas
+            .iter()
+            .map(|(id, log)| (*id, log.extent.end))
+            .collect();
     }
 
     /// Lists the topics with new records, if a line is due.
@@ -111,20 +100,31 @@ impl ArrivalLog {
 
 #[cfg(test)]
 mod tests {
+    use broker_api::PartitionExtent;
     use model::{PartitionIndex, TopicId};
 
     use super::*;
 
-    fn observe(log: &mut ArrivalLog, name: &str, start: u64, end: u64) {
-        let extent = ReplicaExtent {
-            id: PartitionId {
-                topic: TopicId::from_bytes([1; 16]),
-                index: PartitionIndex(0),
-            },
+    fn replica(start: u64, end: u64) -> (PartitionId, LogExtent) {
+        let id = PartitionId {
+            topic: TopicId::from_bytes([1; 16]),
+            index: PartitionIndex(0),
+        };
+        let extent = PartitionExtent {
             start: Offset::new(start).unwrap(),
             end: Offset::new(end).unwrap(),
+            bytes: 0,
         };
-        log.observe(&name.parse().unwrap(), &[extent]);
+        let log = LogExtent {
+            index: id.index,
+            extent,
+            skipped: Vec::new(),
+        };
+        (id, log)
+    }
+
+    fn observe(log: &mut ArrivalLog, name: &str, start: u64, end: u64) {
+        log.observe(&name.parse().unwrap(), &[replica(start, end)]);
     }
 
     fn at(seconds: u64) -> Instant {
@@ -142,6 +142,17 @@ mod tests {
         observe(&mut log, "new", 100, 103);
         assert_eq!(log.take_line(at(2)).unwrap(), "new (+3), old (+2)");
         assert_eq!(log.take_line(at(3)), None);
+    }
+
+    #[test]
+    fn the_offsets_that_a_log_jumps_over_are_not_counted() {
+        let mut log = ArrivalLog::new();
+        observe(&mut log, "t", 0, 5);
+
+        let (id, mut jumped) = replica(0, 1002);
+        jumped.skipped = vec![(Offset::new(5).unwrap(), Offset::new(1000).unwrap())];
+        log.observe(&"t".parse().unwrap(), &[(id, jumped)]);
+        assert_eq!(log.take_line(at(1)).unwrap(), "t (+2)");
     }
 
     #[test]
