@@ -10,8 +10,9 @@ use crate::{assert_same_trace_in_two_processes, explore, seeds, sum};
 const KNOWN_REPLICAS: [u64; 5] = [2, 12, 2_220, 6_059, 12_970_341_498_901];
 /// Seeds in which a deposed coordinator once made a queue lose a job.
 const KNOWN_RETRIES: [u64; 2] = [910_016, 930_064];
-/// Seeds in which a publish once failed because its provisional topic was being merged.
-const KNOWN_NEW_TOPICS: [u64; 2] = [910_003, 920_001];
+/// Seeds in which a publish once failed because its provisional topic was being merged. In the last one, a link fails while
+/// a node forwards a message.
+const KNOWN_NEW_TOPICS: [u64; 3] = [910_003, 920_001, 1_811_233_374_209];
 
 fn run(scenario: Scenario, seeds: impl Iterator<Item = u64>, further: u64) -> Vec<Report> {
     explore(scenario.name(), seeds, further, |seed| scenario.run(seed))

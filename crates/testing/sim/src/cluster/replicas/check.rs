@@ -18,7 +18,7 @@
 //! | G5 | a running node accepts batches, even if isolated, unless its disk is full | `gossip::clients` |
 //! | G6 | all nodes converge after faults stop | `gossip::converge` |
 //! | G7 | a reader gets each record once and in log order, even when it switches nodes; until nodes converge, it may get both copies of a batch that a stalled node forwarded twice | `origins`, `gossip` |
-//! | G8 | a running node accepts the first message of a new gossip topic, even if isolated | `new_topics` |
+//! | G8 | a running node accepts the messages of a new gossip topic, even if isolated. Only one that it forwards after its disk has hung may have an unknown outcome | `new_topics` |
 //! | G9 | after faults stop, each name maps to one topic with every acked message once | `new_topics` |
 //! | G10 | a node with a new disk gets in sync, and then has every earlier batch; so replacing disks in turn loses none | `gossip::replacing` |
 //! | G11 | a reader gets a gap for the batches that were lost with their disks, and for no others | `gossip::replacing` |

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use broker::{Acks, Broker, NewTopic, Publish, ReadStart};
+use broker::{Acks, Broker, NewTopic, Outage, Publish, PublishError, ReadStart};
 use model::{Instant, Mode, Record, TopicName};
 use parking_lot::Mutex;
 use simcluster::Machine;
@@ -72,6 +72,7 @@ impl World {
                     value: Some(number.to_be_bytes().to_vec().into()),
                     ..Record::default()
                 };
+                let may_forward = self.lock().machines[machine].disk_hangs_until > Instant::ZERO;
                 let published = broker.publish(Publish::new(&name, vec![record]), Acks::Usual);
                 let answer = timeout(PUBLISH_TIMEOUT, life.run_until_exit(published)).await;
                 self.note(format_args!(
@@ -82,6 +83,9 @@ impl World {
                         self.lock().history.acknowledged += 1;
                         acknowledged.lock().entry(name).or_default().insert(number);
                     }
+                    // After its disk has hung, a node forwards messages. If the link then fails, it cannot know the outcome.
+                    Ok(Some(Err(PublishError::OutcomeUnknown(Outage::Call(..)))))
+                        if may_forward => {}
                     Ok(Some(Err(error))) => {
                         let refusal =
                             || format!("node {machine} refuses a message for {name}: {error}");
