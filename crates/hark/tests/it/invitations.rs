@@ -189,7 +189,9 @@ fn a_node_that_has_lost_its_directory_names_its_former_id() {
     fs::remove_dir_all(machines.home(2).join("data")).unwrap();
     let printed = machines.start(2, &options).stop();
     assert!(printed.contains("node remove 2"), "{printed}");
-    first.ok("node remove 2 --yes");
+    until("the former node counts as ended, and is removed", || {
+        first.run("node remove 2 --yes").code == Some(0)
+    });
 }
 
 #[test]
