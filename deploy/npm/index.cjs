@@ -15,7 +15,8 @@ const DELAY_MAX = 2 ** 31 - 1;
 
 /** @type {typeof import("./types.d.ts").startNode} */
 async function startNode(options = [], { timeout = 30_000 } = {}) {
-	if (!Array.isArray(options)) throw new TypeError('startNode takes its options as an array, as in ["--retention", "1h"]');
+	if (!Array.isArray(options))
+		throw new TypeError('startNode takes its options as an array, as in ["--retention", "1h"]');
 
 	// In its own session, the supervisor survives a signal to this process group, and can clean up.
 	const supervisor = spawn("/bin/sh", [join(__dirname, "temporary-node"), program, ...options], { detached: true });
@@ -51,7 +52,8 @@ async function startNode(options = [], { timeout = 30_000 } = {}) {
 function firstLine({ stdout }, timeout) {
 	/** @type {PromiseWithResolvers<string>} */
 	const { promise, resolve, reject } = Promise.withResolvers();
-	const timer = setTimeout(() => reject(new Error(`it was not ready after ${timeout} ms`)), Math.min(timeout, DELAY_MAX));
+	const delay = Math.min(timeout, DELAY_MAX);
+	const timer = setTimeout(() => reject(new Error(`it was not ready after ${timeout} ms`)), delay);
 
 	let output = "";
 	stdout.setEncoding("utf8").on("data", (text) => {
