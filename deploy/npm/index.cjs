@@ -30,14 +30,12 @@ async function startNode(options = [], { timeout = 30_000 } = {}) {
 	};
 
 	let errors = "";
-	const collect = (/** @type {string} */ text) => (errors += text);
-	supervisor.stderr.setEncoding("utf8").on("data", collect);
+	supervisor.stderr.setEncoding("utf8").on("data", (text) => (errors += text));
 
 	try {
 		const { http, kafka, mqtt } = JSON.parse(await firstLine(supervisor, timeout));
-		supervisor.stderr.off("data", collect).resume();
 		keepProcessAlive(supervisor, false);
-		return { url: http, kafka, mqtt, stop, [Symbol.asyncDispose]: stop };
+		return { url: http, kafka, mqtt, messages: () => errors, stop, [Symbol.asyncDispose]: stop };
 	} catch (cause) {
 		await stop();
 		throw new Error(`the Hark node did not start\n${errors}`.trim(), { cause });

@@ -8,6 +8,8 @@ export interface HarkNode extends AsyncDisposable {
 	readonly kafka: string;
 	/** The `host:port` for MQTT clients. */
 	readonly mqtt: string;
+	/** Returns the node's log so far, by default only warnings and errors. This also works after `stop`. */
+	messages(): string;
 	/** Ends the node and deletes its data. Further calls do nothing. */
 	stop(): Promise<void>;
 }

@@ -38,6 +38,16 @@ def test_each_node_is_new_and_gets_the_options(hark_node):
     with pytest.raises(urllib.error.HTTPError, match="404"):
         last(hark_node, "orders")
 """
+FAILING = """
+import time, urllib.request, pytest
+
+@pytest.mark.parametrize("hark_options", [["--log-level", "info"]])
+def test_fails(hark_node):
+    urllib.request.urlopen(f"{hark_node.url}/publish", b'{"topic": "late", "message": 1}')
+    while "late" not in hark_node.messages():
+        time.sleep(0.01)
+    pytest.fail()
+"""
 PYTHON_START = "import sys, hark_server; node = hark_server.Node(*sys.argv[1:]); print(node.url, flush=True); sys.stdin.read()"
 PYTHON_FORKS = """
 import os, sys, urllib.request, hark_server
@@ -57,6 +67,11 @@ with hark_server.Node() as node:
 NODE_START = """const node = await (await import("hark-server")).startNode(process.argv.slice(1));
 console.log(node.url);
 process.stdin.resume();"""
+NODE_MESSAGES = """const node = await (await import("hark-server")).startNode(["--log-level", "info"]);
+await fetch(`${node.url}/publish`, { method: "POST", body: '{"topic": "late", "message": 1}' });
+while (!node.messages().includes("late")) await new Promise((resolve) => setTimeout(resolve, 10));
+await node.stop();
+console.log(node.messages());"""
 
 
 @pytest.fixture
@@ -82,8 +97,12 @@ def test_the_wheel(home: Path) -> None:
     [installed] = home.glob("venv/lib/*/site-packages")
     (home / "test_manual.py").write_text(example("python"))
     (home / "test_doors.py").write_text(ALL_DOORS)
-    report = run([*in_home(home, f"PYTHONPATH={installed}:{ROOT / 'clients/python'}"), sys.executable, "-m", "pytest"])
-    assert "3 passed" in report
+    run_tests = [*in_home(home, f"PYTHONPATH={installed}:{ROOT / 'clients/python'}"), sys.executable, "-m", "pytest"]
+    assert "3 passed" in run(run_tests)
+
+    (home / "failing.py").write_text(FAILING)
+    with pytest.raises(NotYet, match="(?s)Captured stderr.*topic late was created"):
+        run([*run_tests, "failing.py"])
     assert not leftovers(home)
 
 
@@ -96,6 +115,7 @@ def test_the_npm_package(home: Path) -> None:
     check_clean_up(home, start)
     with pytest.raises(NotYet, match="TypeError: .* array"):
         run([*in_home(home), "node", "--eval", 'require("hark-server").startNode("--retention", "1h")'])
+    assert "late" in run([*in_home(home), "node", "--input-type=module", "--eval", NODE_MESSAGES])
 
     (home / "manual.test.mjs").write_text(example("js"))
     assert "# pass 1" in run([*in_home(home), "node", "--test", "--test-reporter=tap", "manual.test.mjs"])

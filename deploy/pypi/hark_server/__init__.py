@@ -5,10 +5,11 @@ import os
 import select
 import subprocess
 import tempfile
+import weakref
 from contextlib import suppress
 from importlib import metadata
 from pathlib import Path
-from typing import IO, Self
+from typing import Self
 
 __all__ = ["Node", "StartError", "program"]
 
@@ -31,26 +32,30 @@ class Node:
 
     def __init__(self, *options: str | os.PathLike[str], timeout: float = 30) -> None:
         """Starts the node with these options of `hark serve`, and waits up to `timeout` seconds until it is ready."""
-        with tempfile.TemporaryFile() as errors:
-            # In its own session, the supervisor survives a signal to this process group, and can clean up.
-            self._supervisor = subprocess.Popen(
-                ["/bin/sh", _SUPERVISOR, program(), *options],
-                bufsize=0,
-                stdin=subprocess.PIPE,
-                stdout=subprocess.PIPE,
-                stderr=errors,
-                start_new_session=True,
-            )
-            assert self._supervisor.stdin
-            self._stop_pipe = self._supervisor.stdin
-            # A forked process must neither stop the node nor keep it alive.
-            os.register_at_fork(after_in_child=self._stop_pipe.close)
+        # A pipe would block the node once it is full. The file outlives the node, so that its messages can still be read.
+        self._errors, name = tempfile.mkstemp(prefix="hark-test-")
+        os.unlink(name)
+        weakref.finalize(self, os.close, self._errors)
 
-            try:
-                banner = self._read_banner(errors, timeout)
-            except BaseException:
-                self.stop()
-                raise
+        # In its own session, the supervisor survives a signal to this process group, and can clean up.
+        self._supervisor = subprocess.Popen(
+            ["/bin/sh", _SUPERVISOR, program(), *options],
+            bufsize=0,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=self._errors,
+            start_new_session=True,
+        )
+        assert self._supervisor.stdin
+        self._stop_pipe = self._supervisor.stdin
+        # A forked process must neither stop the node nor keep it alive.
+        os.register_at_fork(after_in_child=self._stop_pipe.close)
+
+        try:
+            banner = self._read_banner(timeout)
+        except BaseException:
+            self.stop()
+            raise
 
         self.url = banner["http"]
         self.kafka = banner["kafka"]
@@ -62,13 +67,18 @@ class Node:
     def __exit__(self, *_: object) -> None:
         self.stop()
 
+    def messages(self) -> str:
+        """Returns the node's log so far, by default only warnings and errors. This also works after `stop`."""
+        # The node shares the file's position, so a read must not move it.
+        return os.pread(self._errors, os.fstat(self._errors).st_size, 0).decode(errors="replace")
+
     def stop(self) -> None:
         """Ends the node and deletes its data. Further calls do nothing, and neither do calls in a forked process."""
         if not self._stop_pipe.closed:
             # Closing the pipe would not do, because a process that C code has forked may have a copy of it.
             self._supervisor.communicate(b"\n")
 
-    def _read_banner(self, errors: IO[bytes], timeout: float) -> dict[str, str]:
+    def _read_banner(self, timeout: float) -> dict[str, str]:
         output = self._supervisor.stdout
         assert output
 
@@ -82,8 +92,7 @@ class Node:
                 return dict(json.loads(output.readline()))
             problem = "did not start"
 
-        errors.seek(0)
-        raise StartError(f"the Hark node {problem}\n{errors.read().decode(errors='replace')}".strip())
+        raise StartError(f"the Hark node {problem}\n{self.messages()}".strip())
 
 
 def program() -> Path:

@@ -1,5 +1,6 @@
 """The fixtures for pytest, which loads this module through the package's entry point."""
 
+import sys
 from collections.abc import Iterator
 
 import pytest
@@ -19,3 +20,5 @@ def hark_node(hark_options: list[str], monkeypatch: pytest.MonkeyPatch) -> Itera
     with Node(*hark_options) as node:
         monkeypatch.setenv("HARK_SERVER", node.url)
         yield node
+    # pytest shows this in the report of a test that has failed.
+    sys.stderr.write(node.messages())
