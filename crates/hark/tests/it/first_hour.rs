@@ -242,6 +242,7 @@ fn lines_that_begin_like_csv_get_a_hint() {
     for (input, is_csv) in [
         ("name,age\nann,7\n", true),
         ("\u{feff}\"name\";\"age\"\r\nann;7\r\n", true),
+        ("name|age\nann|7\n", true),
         ("hello, world\nagain, please\n", false),
         ("1,2\n3,4\n", false),
         ("one\ntwo\n", false),

@@ -8,6 +8,7 @@ use model::limits::BATCH_BYTES_MAX;
 use serde::de::IgnoredAny;
 use terminal::exit::{Failure, Outcome};
 
+use super::csv::separator::CANDIDATES;
 use super::input::{BYTE_ORDER_MARK, input_error, read_more};
 use super::json::{JsonError, Splitter};
 
@@ -205,7 +206,7 @@ pub(super) fn starts_like_csv(head: &[u8]) -> bool {
         let name = field.strip_prefix(b"\"").unwrap_or(field);
         name.first().is_some_and(u8::is_ascii_alphabetic)
     };
-    b",;\t".iter().any(|separator| {
+    CANDIDATES.iter().any(|separator| {
         let mut names = header.split(|it| it == separator);
         let columns = names.clone().count();
         columns > 1 && names.all(is_name) && row.split(|it| it == separator).count() >= columns

@@ -10,7 +10,7 @@ use super::rows::RowSplitter;
 use crate::publish::chunk::line_error;
 use crate::publish::input::read_more;
 
-pub(super) const CANDIDATES: [u8; 4] = *b",;\t|";
+pub(in crate::publish) const CANDIDATES: [u8; 4] = *b",;\t|";
 /// The maximum number of rows that are compared. Detection waits only for the first two, so that a slow pipe is not delayed.
 const ROWS_MAX: usize = 20;
 
