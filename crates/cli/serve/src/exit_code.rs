@@ -5,6 +5,7 @@ use std::path::Path;
 use broker::OpenError;
 use catalog::Refusal;
 use control::ControlError;
+use files::durable::free_bytes;
 use model::ClusterLineage;
 use node::StartError;
 use node::listen::ListenError;
@@ -15,6 +16,9 @@ use terminal::text::quoted;
 
 use crate::invitation::has_accepted_personal;
 use crate::plan::with_passphrase_advice;
+
+/// With less free space, a failed start is attributed to the disk.
+const SPACE_MIN_BYTES: u64 = 1 << 20;
 
 /// Converts a node's error to an exit code and a message. The shipped systemd unit restarts the node after every
 /// failure except [`Exit::Config`].
@@ -63,14 +67,13 @@ pub(crate) fn failure(error: StartError) -> Failure {
     Failure::new(exit, message(&error))
 }
 
-/// Formats an error, and adds the next step to errors of the store. The store cannot do that itself, because it does
+/// Formats an error, and adds the next step to an error about keys. The store cannot do that itself, because it does
 /// not know the command's options.
 fn message(error: &StartError) -> String {
     match error {
         StartError::Store(StoreError::Key(why)) if why.contains("are encrypted with") => {
             with_passphrase_advice(why)
         }
-        StartError::Store(StoreError::Full) => format!("{error}; free some space, and start again"),
         _ => error.to_string(),
     }
 }
@@ -112,9 +115,17 @@ const fn store_exit(error: &StoreError) -> Exit {
     }
 }
 
-/// Like [`failure`], but also suggests `hark export` if the error might lead the operator to empty a data directory
-/// that holds records.
-pub(crate) fn with_export(error: StartError, data: &Path, key_file: Option<&Path>) -> Failure {
+/// Like [`failure`], but with advice that depends on the data directory. It names a full disk, and suggests `hark export`
+/// if the error might lead the operator to empty a directory that holds records.
+pub(crate) fn in_directory(error: StartError, data: &Path, key_file: Option<&Path>) -> Failure {
+    if is_due_to_full_disk(&error, data) {
+        let message = format!(
+            "{error}\nThere is too little space for {}; free some, and start again",
+            shell_path(data)
+        );
+        return Failure::new(Exit::Busy, message);
+    }
+
     let is_at_risk = invites_wipe(&error) && data.join("hark.db").is_file();
     let invited = of_invited_node(&error).filter(|_| has_accepted_personal(data));
     let mut failure = invited.unwrap_or_else(|| failure(error));
@@ -130,6 +141,22 @@ pub(crate) fn with_export(error: StartError, data: &Path, key_file: Option<&Path
         );
     }
     failure
+}
+
+fn is_due_to_full_disk(error: &StartError, data: &Path) -> bool {
+    use StartError::*;
+    match error {
+        Store(StoreError::Full) | Broker(OpenError::Store(StoreError::Full)) => true,
+        // SQLite reports some of its failures to grow a file as I/O errors.
+        BrokerDatabase(OpenError::Control { .. })
+        | Broker(OpenError::Control { .. })
+        | Control(_)
+        | Registration(ControlError::Store(_) | ControlError::Engine(_))
+        | System { .. } => {
+            free_bytes(&data.join("hark.db")).is_ok_and(|free| free < SPACE_MIN_BYTES)
+        }
+        _ => false,
+    }
 }
 
 /// Returns true if the error says that the data directory is stale, duplicated or unwanted.
@@ -167,18 +194,18 @@ mod tests {
         std::fs::create_dir(&data).unwrap();
         let copy = || StartError::Refused(Refusal::OldCopy(model::NodeId(1)));
         assert_eq!(
-            with_export(copy(), &data, None),
+            in_directory(copy(), &data, None),
             failure(copy()),
             "nothing is there"
         );
         std::fs::write(data.join("hark.db"), "").unwrap();
-        let advised = with_export(copy(), &data, Some(Path::new("/keys"))).message;
+        let advised = in_directory(copy(), &data, Some(Path::new("/keys"))).message;
         let parent = parent.path().display();
         let command =
             format!("`hark export --data '{parent}/it'\\''s mine' --encryption-key-file /keys`");
         let advice = advised.strip_prefix(&failure(copy()).message);
         assert!(advice.is_some_and(|it| it.contains(&command)), "{advised}");
         let other = || StartError::Store(StoreError::Locked("data".to_owned()));
-        assert_eq!(with_export(other(), &data, None), failure(other()));
+        assert_eq!(in_directory(other(), &data, None), failure(other()));
     }
 }

@@ -13,7 +13,7 @@ use terminal::stop::StopSignal;
 
 use crate::banner::Banner;
 use crate::data_directory::{create_directory, mention_other_directory};
-use crate::exit_code::with_export;
+use crate::exit_code::in_directory;
 use crate::plan::{KeyVariables, plan};
 use crate::shorthands::usual_discovery;
 use crate::supervisor::supervise;
@@ -98,7 +98,7 @@ fn run(given: &ServeOptions, format: Format) -> Outcome {
                 return match outcome? {
                     Ok(NodeExit::Stopped(outcome)) => outcome,
                     Ok(NodeExit::Invited { .. }) => Ok(()),
-                    Err(error) => Err(with_export(error, &plan.data, key_file.as_deref())),
+                    Err(error) => Err(in_directory(error, &plan.data, key_file.as_deref())),
                 };
             }
         }

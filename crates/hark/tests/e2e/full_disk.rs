@@ -1,5 +1,6 @@
 //! The disk of a node fills up, and the operator does what `docs/errors/disk_full.md` says.
 
+use std::fs::{self, File};
 use std::path::Path;
 
 use bytes::Bytes;
@@ -52,6 +53,35 @@ fn sqlite_reuses_the_space_of_a_deleted_topic() {
         let mut runtime = tokio::runtime::Builder::new_current_thread();
         runtime.enable_all().build().unwrap().block_on(refill(root));
     });
+}
+
+#[test]
+fn a_first_start_without_space_names_the_directory_and_the_remedy() {
+    on_small_disk(FileSystem::Tmpfs, &test_name(), |root| {
+        let mut runtime = tokio::runtime::Builder::new_current_thread();
+        let runtime = runtime.enable_all().build().unwrap();
+        runtime.block_on(start_without_space(root));
+    });
+}
+
+/// Each amount of free space fails another step of the start. With more, the node starts, and waits for space.
+async fn start_without_space(root: &Path) {
+    let data = root.join("data");
+    let filler = root.join("filler");
+    for free_kib in [8, 32, 64] {
+        fill_disk(&filler);
+        let file = File::options().write(true).open(&filler).unwrap();
+        let filled = file.metadata().unwrap().len();
+        file.set_len(filled - free_kib * 1024).unwrap();
+
+        let output = tempfile::NamedTempFile::new().unwrap();
+        let mut node = crate::fixtures::node(&data);
+        node.output = Some(output.path().to_owned());
+        let (_, printed) = node.refused().await.unwrap();
+        let advice = format!("too little space for {}; free some", data.display());
+        assert!(printed.contains(&advice), "with {free_kib} KiB: {printed}");
+        fs::remove_dir_all(&data).unwrap();
+    }
 }
 
 async fn refill(root: &Path) {
@@ -177,8 +207,8 @@ async fn alone(root: &Path, file_system: FileSystem, store: &str) {
     .await;
     assert_eq!(count(&node, "kept").await, KEPT + 1);
     node.stop().await.unwrap();
-    std::fs::remove_dir_all(&node.data).unwrap();
-    std::fs::remove_file(root.join("other")).unwrap();
+    fs::remove_dir_all(&node.data).unwrap();
+    fs::remove_file(root.join("other")).unwrap();
 }
 
 /// Checks that a node with a full disk keeps running and applying catalog changes.
