@@ -16,7 +16,7 @@ use sorted::SortedMap;
 use tokio::task::JoinHandle;
 use wire::Cursor;
 
-use super::super::check::{HARNESS, N1, N2};
+use super::super::check::{G6, HARNESS, N1, N2};
 use super::super::publishers::Topic;
 use super::super::readers::{POLL_WAIT, poll_of};
 use super::super::segmented;
@@ -113,7 +113,7 @@ impl World {
                 self.lock().report.compacted = acknowledged.saturating_sub(fewest);
                 break;
             }
-            ensure(self.now() < until, N1, || {
+            ensure(self.now() < until, G6, || {
                 format!("the nodes' logs end at {ends:?}")
             })?;
         }
