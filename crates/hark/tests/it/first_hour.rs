@@ -243,6 +243,7 @@ fn lines_that_begin_like_csv_get_a_hint() {
         ("name,age\nann,7\n", true),
         ("\u{feff}\"name\";\"age\"\r\nann;7\r\n", true),
         ("name|age\nann|7\n", true),
+        ("_id,имя\n7,ann\n", true),
         ("hello, world\nagain, please\n", false),
         ("1,2\n3,4\n", false),
         ("one\ntwo\n", false),

@@ -204,7 +204,8 @@ pub(super) fn starts_like_csv(head: &[u8]) -> bool {
     // In a sentence, a space follows the comma.
     let is_name = |field: &[u8]| {
         let name = field.strip_prefix(b"\"").unwrap_or(field);
-        name.first().is_some_and(u8::is_ascii_alphabetic)
+        name.first()
+            .is_some_and(|it| it.is_ascii_alphabetic() || *it == b'_' || !it.is_ascii())
     };
     CANDIDATES.iter().any(|separator| {
         let mut names = header.split(|it| it == separator);
