@@ -5,7 +5,7 @@ use std::path::Path;
 use broker::OpenError;
 use catalog::Refusal;
 use control::ControlError;
-use files::durable::free_bytes;
+use files::durable::has_room;
 use model::ClusterLineage;
 use node::StartError;
 use node::listen::ListenError;
@@ -17,7 +17,7 @@ use terminal::text::quoted;
 use crate::invitation::has_accepted_personal;
 use crate::plan::with_passphrase_advice;
 
-/// With less free space, a failed start is attributed to the disk.
+/// The size of the probe that tells whether a failed start lacked space.
 const SPACE_MIN_BYTES: u64 = 1 << 20;
 
 /// Converts a node's error to an exit code and a message. The shipped systemd unit restarts the node after every
@@ -118,17 +118,16 @@ const fn store_exit(error: &StoreError) -> Exit {
 /// Like [`failure`], but with advice that depends on the data directory. It names a full disk, and suggests `hark export`
 /// if the error might lead the operator to empty a directory that holds records.
 pub(crate) fn in_directory(error: StartError, data: &Path, key_file: Option<&Path>) -> Failure {
-    if is_due_to_full_disk(&error, data) {
-        let message = format!(
-            "{error}\nThere is too little space for {}; free some, and start again",
-            shell_path(data)
-        );
-        return Failure::new(Exit::Busy, message);
-    }
-
+    let is_full = may_lack_space(&error, data);
     let is_at_risk = invites_wipe(&error) && data.join("hark.db").is_file();
     let invited = of_invited_node(&error).filter(|_| has_accepted_personal(data));
     let mut failure = invited.unwrap_or_else(|| failure(error));
+    if is_full {
+        failure.message = format!(
+            "{failure}\nThere is too little space for {}; free some, and start again",
+            shell_path(data)
+        );
+    }
     if is_at_risk {
         let keys = key_file.map(|file| format!(" --encryption-key-file {}", shell_path(file)));
         let command = format!(
@@ -143,18 +142,18 @@ pub(crate) fn in_directory(error: StartError, data: &Path, key_file: Option<&Pat
     failure
 }
 
-fn is_due_to_full_disk(error: &StartError, data: &Path) -> bool {
+fn may_lack_space(error: &StartError, data: &Path) -> bool {
     use StartError::*;
     match error {
-        Store(StoreError::Full) | Broker(OpenError::Store(StoreError::Full)) => true,
+        DataDirectory(StoreError::Full)
+        | Store(StoreError::Full)
+        | Broker(OpenError::Store(StoreError::Full)) => true,
         // SQLite reports some of its failures to grow a file as I/O errors.
         BrokerDatabase(OpenError::Control { .. })
         | Broker(OpenError::Control { .. })
         | Control(_)
         | Registration(ControlError::Store(_) | ControlError::Engine(_))
-        | System { .. } => {
-            free_bytes(&data.join("hark.db")).is_ok_and(|free| free < SPACE_MIN_BYTES)
-        }
+        | System { .. } => !has_room(&data.join("start.probe"), SPACE_MIN_BYTES),
         _ => false,
     }
 }
