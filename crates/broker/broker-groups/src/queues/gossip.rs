@@ -159,6 +159,18 @@ impl QueueHost {
         true
     }
 
+    /// Records the cursor with which the queue leaves a predecessor of its topic.
+    pub(super) fn record_predecessor_end(&self, state: &mut HostState, cursor: &Cursor) {
+        let topic = cursor.topic();
+        if self.services.topics.is_or_became_gossip(topic) {
+            for &(index, end) in cursor.positions() {
+                state
+                    .predecessor_ends
+                    .insert(PartitionId { topic, index }, end);
+            }
+        }
+    }
+
     fn progress_report(&self, state: &mut HostState) -> ProgressReport {
         let topics = &self.services.topics;
         let is_own = |id: &PartitionId| {
@@ -168,13 +180,21 @@ impl QueueHost {
                     .is_some_and(|it| Some(&it.name) == state.queue.topic())
         };
 
-        let mut marks = Vec::from_iter(if self.log.is_discarding() {
+        let mut marks = if self.log.is_discarding() {
             state.queue.done_before()
         } else {
             state.queue.attempted_before(&state.marks)
-        });
-        marks
-            .retain(|(id, at)| is_own(id) && !is_unresolved(*at) && state.marks.get(id) < Some(at));
+        };
+
+        // The queue has no mark for a partition of a predecessor once none of its messages is pending.
+        let is_new = |id: &PartitionId, at: &Offset| {
+            is_own(id) && !is_unresolved(*at) && state.marks.get(id) < Some(at)
+        };
+        state.predecessor_ends.retain(|id, end| is_new(id, end));
+        for (id, end) in &state.predecessor_ends {
+            marks.entry(*id).or_insert(*end);
+        }
+        let marks = Vec::from_iter(marks.into_iter().filter(|(id, at)| is_new(id, at)));
 
         let totals = state.queue.totals();
         let mut ranges = (state.shared_totals != totals).then(|| state.queue.done_ranges());

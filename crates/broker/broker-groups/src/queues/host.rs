@@ -78,6 +78,8 @@ pub(super) struct HostState {
     pub(super) cache: RecordCache,
     /// The marks (offsets in a gossip topic) that this queue has shared with other nodes or adopted from them.
     pub(super) marks: SortedMap<PartitionId, Offset>,
+    /// The positions at which the queue's cursor left the predecessors of a gossip topic, until the marks reach them.
+    pub(super) predecessor_ends: SortedMap<PartitionId, Offset>,
     /// The queue's counters at the time when it last gossiped its ranges of finished messages. The ranges are gossiped
     /// again only if the counters have changed.
     pub(super) shared_totals: Totals,
@@ -125,6 +127,7 @@ impl QueueHost {
             reader: ReaderState::new(services.node.now()),
             cache: RecordCache::default(),
             marks: SortedMap::new(),
+            predecessor_ends: SortedMap::new(),
             shared_totals: Totals::default(),
             unshared: None,
             copy_error: None,

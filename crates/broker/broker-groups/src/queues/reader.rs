@@ -394,6 +394,9 @@ impl QueueHost {
         let first = state.queue.next_number();
         let is_at_end = read.cursor == found.cursor;
         let has_entered_link = read.cursor.topic() != found.cursor.topic();
+        if has_entered_link {
+            self.record_predecessor_end(state, &read.cursor);
+        }
         let input = Input::Found {
             from: read.cursor,
             to: found.cursor,

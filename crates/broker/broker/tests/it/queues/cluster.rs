@@ -280,6 +280,28 @@ async fn with_backlog_in_predecessor() -> Cluster {
     cluster
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_backlog_from_before_a_change_of_mode_that_an_isolated_node_finished_is_not_repeated() {
+    let cluster = with_backlog_in_predecessor().await;
+    let (_, coordinator) = cluster.node(0);
+    let (id, alone) = cluster.node(1);
+
+    cluster.hub.part([id]);
+    cluster.hub.move_to_minority(id);
+    send(alone, &["b1"]).await;
+    work_until(alone, &["a1", "b1"]).await;
+    // The fallback coordinator records its progress.
+    tokio::time::sleep(Duration::from_secs(10)).await;
+
+    cluster.hub.part([]);
+    cluster.hub.return_to_majority(id);
+    // The regular coordinator adopts that progress.
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    send(coordinator, &["c1"]).await;
+    let delivered = work_until(coordinator, &["c1"]).await;
+    assert_eq!(Vec::from_iter(delivered), ["c1"]);
+}
+
 fn take_from_new_queue() -> LeaseRequest {
     LeaseRequest {
         group: "new".to_owned(),
