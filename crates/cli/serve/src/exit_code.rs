@@ -67,13 +67,14 @@ pub(crate) fn failure(error: StartError) -> Failure {
     Failure::new(exit, message(&error))
 }
 
-/// Formats an error, and adds the next step to an error about keys. The store cannot do that itself, because it does
+/// Formats an error, and adds the next step to errors of the store. The store cannot do that itself, because it does
 /// not know the command's options.
 fn message(error: &StartError) -> String {
     match error {
         StartError::Store(StoreError::Key(why)) if why.contains("are encrypted with") => {
             with_passphrase_advice(why)
         }
+        StartError::Store(StoreError::Full) => format!("{error}; free some space, and start again"),
         _ => error.to_string(),
     }
 }
@@ -118,16 +119,17 @@ const fn store_exit(error: &StoreError) -> Exit {
 /// Like [`failure`], but with advice that depends on the data directory. It names a full disk, and suggests `hark export`
 /// if the error might lead the operator to empty a directory that holds records.
 pub(crate) fn in_directory(error: StartError, data: &Path, key_file: Option<&Path>) -> Failure {
-    let is_full = may_lack_space(&error, data);
+    if may_lack_space(&error, data) {
+        let message = format!(
+            "{error}\nThere is too little space for {}; free some, and start again",
+            shell_path(data)
+        );
+        return Failure::new(failure(error).exit, message);
+    }
+
     let is_at_risk = invites_wipe(&error) && data.join("hark.db").is_file();
     let invited = of_invited_node(&error).filter(|_| has_accepted_personal(data));
     let mut failure = invited.unwrap_or_else(|| failure(error));
-    if is_full {
-        failure.message = format!(
-            "{failure}\nThere is too little space for {}; free some, and start again",
-            shell_path(data)
-        );
-    }
     if is_at_risk {
         let keys = key_file.map(|file| format!(" --encryption-key-file {}", shell_path(file)));
         let command = format!(
