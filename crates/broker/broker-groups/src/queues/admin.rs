@@ -295,7 +295,6 @@ impl QueueHost {
     pub(super) fn submit_move(&self, state: &mut HostState, request: Request) -> PendingReply {
         self.services.progress.forget(&self.name);
         state.marks.clear();
-        state.predecessor_ends.clear();
         state.unshared = None;
         self.interrupt_reader();
         self.submit(state, request).1

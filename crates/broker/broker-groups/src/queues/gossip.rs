@@ -159,16 +159,24 @@ impl QueueHost {
         true
     }
 
-    /// Records the cursor with which the queue leaves a predecessor of its topic.
-    pub(super) fn record_predecessor_end(&self, state: &mut HostState, cursor: &Cursor) {
-        let topic = cursor.topic();
-        if self.services.topics.is_or_became_gossip(topic) {
-            for &(index, end) in cursor.positions() {
-                state
-                    .predecessor_ends
-                    .insert(PartitionId { topic, index }, end);
-            }
-        }
+    /// Returns the ends of the logs in the predecessors that the queue's cursor has passed.
+    fn passed_ends(&self, state: &HostState) -> Vec<(PartitionId, Offset)> {
+        let topics = &self.services.topics;
+        let Some(reached) = topics.by_id(state.queue.cursor().topic()) else {
+            return Vec::new();
+        };
+
+        // The predecessors that a fallback coordinator has skipped are left to the regular coordinator.
+        let is_skipped = |id: &PartitionId| {
+            self.log.is_discarding() && Some(id.topic) != state.first_passed_link
+        };
+        let logs = topics.chain(&reached).log_ids().into_iter();
+        let passed = logs
+            .skip_while(is_skipped)
+            .take_while(|id| id.topic != reached.id);
+
+        let catalog = self.services.node.catalog();
+        Vec::from_iter(passed.filter_map(|id| Some((id, catalog.span(id).end()?))))
     }
 
     fn progress_report(&self, state: &mut HostState) -> ProgressReport {
@@ -187,14 +195,12 @@ impl QueueHost {
         };
 
         // The queue has no mark for a partition of a predecessor once none of its messages is pending.
-        let is_new = |id: &PartitionId, at: &Offset| {
-            is_own(id) && !is_unresolved(*at) && state.marks.get(id) < Some(at)
-        };
-        state.predecessor_ends.retain(|id, end| is_new(id, end));
-        for (id, end) in &state.predecessor_ends {
-            marks.entry(*id).or_insert(*end);
+        for (id, end) in self.passed_ends(state) {
+            marks.entry(id).or_insert(end);
         }
-        let marks = Vec::from_iter(marks.into_iter().filter(|(id, at)| is_new(id, at)));
+        let mut marks = Vec::from_iter(marks);
+        marks
+            .retain(|(id, at)| is_own(id) && !is_unresolved(*at) && state.marks.get(id) < Some(at));
 
         let totals = state.queue.totals();
         let mut ranges = (state.shared_totals != totals).then(|| state.queue.done_ranges());

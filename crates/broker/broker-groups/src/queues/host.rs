@@ -8,7 +8,7 @@ use broker_api::error::{GroupError, QueueError};
 use broker_partitions::node::tenants::{current_tenant, with_tenant};
 use groups::GroupName;
 use memory::PoolShare;
-use model::{Instant, Offset, PartitionId};
+use model::{Instant, Offset, PartitionId, TopicId};
 use parking_lot::Mutex;
 use queue::{
     CallId, GrantedLease, Input, Members, Message, Output, Queue, QueueReply, Request, Totals,
@@ -78,8 +78,8 @@ pub(super) struct HostState {
     pub(super) cache: RecordCache,
     /// The marks (offsets in a gossip topic) that this queue has shared with other nodes or adopted from them.
     pub(super) marks: SortedMap<PartitionId, Offset>,
-    /// The positions at which the queue's cursor left the predecessors of a gossip topic, until the marks reach them.
-    pub(super) predecessor_ends: SortedMap<PartitionId, Offset>,
+    /// The first predecessor of its topic that the queue has read to the end at this coordinator.
+    pub(super) first_passed_link: Option<TopicId>,
     /// The queue's counters at the time when it last gossiped its ranges of finished messages. The ranges are gossiped
     /// again only if the counters have changed.
     pub(super) shared_totals: Totals,
@@ -127,7 +127,7 @@ impl QueueHost {
             reader: ReaderState::new(services.node.now()),
             cache: RecordCache::default(),
             marks: SortedMap::new(),
-            predecessor_ends: SortedMap::new(),
+            first_passed_link: None,
             shared_totals: Totals::default(),
             unshared: None,
             copy_error: None,

@@ -395,7 +395,7 @@ impl QueueHost {
         let is_at_end = read.cursor == found.cursor;
         let has_entered_link = read.cursor.topic() != found.cursor.topic();
         if has_entered_link {
-            self.record_predecessor_end(state, &read.cursor);
+            state.first_passed_link.get_or_insert(read.cursor.topic());
         }
         let input = Input::Found {
             from: read.cursor,

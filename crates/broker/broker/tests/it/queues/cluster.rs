@@ -268,6 +268,34 @@ async fn an_isolated_node_continues_a_backlog_from_before_a_change_of_mode() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn an_isolated_node_does_not_repeat_partitions_that_were_finished_in_leader_mode() {
+    let cluster = Cluster::new(Mode::Leader).await;
+    let (id, alone) = cluster.node(1);
+    alone.switch(&topic("t"), Mode::Leader, Some(2)).await;
+    cluster.hub.until_switched(&cluster.nodes).await;
+    alone.send_one(&topic("t"), 0, "done").await;
+    work_until(alone, &["done"]).await;
+    alone.send_one(&topic("t"), 1, "open").await;
+    take(alone, ["open"]).await;
+
+    // The queue's cursor leaves both partitions before the topic enters gossip mode.
+    alone.switch(&topic("t"), Mode::Leader, Some(3)).await;
+    cluster.hub.until_switched(&cluster.nodes).await;
+    send(alone, &["a1"]).await;
+    work_until(alone, &["a1"]).await;
+    alone.switch(&topic("t"), Mode::Gossip, None).await;
+    cluster.hub.until_switched(&cluster.nodes).await;
+    // The coordinator shares its progress.
+    tokio::time::sleep(Duration::from_secs(10)).await;
+
+    cluster.hub.part([id]);
+    cluster.hub.move_to_minority(id);
+    send(alone, &["b1"]).await;
+    let delivered = work_until(alone, &["b1"]).await;
+    assert!(!delivered.contains("done"), "{delivered:?}");
+}
+
 /// Returns a cluster whose topic has "a1" from before a change to gossip mode.
 async fn with_backlog_in_predecessor() -> Cluster {
     let cluster = Cluster::new(Mode::Leader).await;
