@@ -147,7 +147,7 @@ impl Groups {
         group: &GroupName,
         positions: Positions,
     ) -> Result<(), GroupError> {
-        let gossiped = self.in_gossip_topics(&positions);
+        let gossiped = self.shared_positions(group, &positions);
         let handover = coordinator.handovers.of(group);
         let exclusive = handover.commits.write().await;
         let committed = coordinator

@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use broker_api::error::QueueError;
 use broker_partitions::node::Node;
@@ -48,6 +48,8 @@ pub struct Coordinator {
     pub(super) log: Arc<Log>,
     /// Offsets in gossip topics, shared with the coordinators on other nodes.
     pub(super) progress: Arc<Progress>,
+    /// The catalog revision at which the stored commits were last added to `progress`.
+    pub(super) backfilled_at: AtomicU64,
     /// Limits the number of committed positions that are not yet on disk.
     permits: Arc<Semaphore>,
     pub(super) task: CoordinatorSignals,
@@ -125,6 +127,7 @@ impl Coordinator {
             node,
             log,
             progress,
+            backfilled_at: AtomicU64::new(0),
             permits: Arc::new(Semaphore::new(COMMIT_POSITIONS_IN_FLIGHT_MAX)),
             task: CoordinatorSignals {
                 deadline_moved: Notify::new(),

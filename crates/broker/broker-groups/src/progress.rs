@@ -5,6 +5,7 @@
 //! network partition heals, the higher commit wins, because every record before it has been processed on one side or
 //! the other.
 
+mod backfill;
 mod budget;
 mod catch_up;
 mod queues;
@@ -116,6 +117,13 @@ impl Progress {
             None => logs.iter().for_each(add),
             Some(partitions) => partitions.iter().filter_map(find).for_each(add),
         }
+    }
+
+    fn has_offset(&self, group: &GroupName, partition: &PartitionId) -> bool {
+        let groups = self.groups.lock();
+        groups
+            .get(group)
+            .is_some_and(|logs| logs.contains_key(partition))
     }
 
     /// Returns the names of the groups and queues that any node has shared.
@@ -287,6 +295,18 @@ impl Groups {
         positions.retain(|(id, _)| self.topics.is_or_became_gossip(id.topic));
         positions
     }
+
+    /// Returns the positions to share for a commit that may move a group back.
+    ///
+    /// They include those that were shared before their topic left gossip mode. Otherwise the higher, shared offset
+    /// would override the commit.
+    pub(super) fn shared_positions(&self, group: &GroupName, positions: &Positions) -> Positions {
+        let mut positions = positions.clone();
+        positions.retain(|(id, _)| {
+            self.topics.is_or_became_gossip(id.topic) || self.progress.has_offset(group, id)
+        });
+        positions
+    }
 }
 
 /// Writes this node's [`Progress`] to `__progress`, and reads the progress of the other nodes from there.
@@ -376,9 +396,12 @@ impl ProgressExchange {
     }
 
     pub(super) async fn publish(&self) {
+        // A single node need not share its progress until a second one joins.
+        if self.node.catalog().nodes().count() < 2 {
+            return;
+        }
         let groups = std::mem::take(&mut *self.progress.unwritten.lock());
-        // A single node need not share its progress.
-        if groups.is_empty() || self.node.catalog().nodes().count() < 2 {
+        if groups.is_empty() {
             return;
         }
         if let Err(why) = self.write_progress(&groups).await {

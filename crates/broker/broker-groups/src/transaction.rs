@@ -250,7 +250,8 @@ impl Groups {
         }
 
         if outcome == Outcome::Commit && !staged.is_empty() {
-            self.progress.set(&group, &self.in_gossip_topics(&set));
+            self.progress
+                .set(&group, &self.shared_positions(&group, &set));
             self.node.counts.commits.add(1);
             self.note_commit(group.as_str(), None);
             coordinator.finish_deliveries(&group, &set);

@@ -243,6 +243,7 @@ impl Services {
         tasks.spawn_graceful(&self.gossip, Gossip::spread_logs);
         tasks.spawn_graceful(&self.groups, Groups::run_coordinators);
         tasks.spawn_graceful(&self.groups, Groups::exchange_progress);
+        tasks.spawn(&self.groups, Groups::backfill_progress_regularly);
         tasks.spawn(&self.groups, Groups::adopt_groups_regularly);
         tasks.spawn_graceful(&self.transactions, Transactions::run_coordinators);
         tasks.spawn_graceful(&self.scheduler, Scheduler::run_shards);

@@ -71,7 +71,7 @@ pub(crate) struct Group {
     reserved: SortedMap<MemberId, Instant>,
     /// The user of each member's latest join or heartbeat, and of each reserved id.
     pub(crate) users: SortedMap<MemberId, Arc<str>>,
-    commits: Commits,
+    pub(crate) commits: Commits,
     pub(crate) staged: StagedOffsets,
     pub(crate) timings: Timings,
     stored: Slot<Arc<Membership>>,

@@ -58,7 +58,7 @@ impl Groups {
         };
 
         let positions = plan.commits.iter().map(|(id, it)| (*id, it.offset));
-        let mut gossiped = self.in_gossip_topics(&positions.collect());
+        let mut gossiped = self.shared_positions(group, &positions.collect());
         let offsets = std::mem::take(&mut plan.commits);
         let answer = coordinator.call_commit(Request::Commit, group, fence, offsets);
         let refused = refused_commits(answer.await)?;
@@ -253,7 +253,8 @@ impl Groups {
             Err(error) => return Err(error.into()),
         }
 
-        self.progress.set(group, &self.in_gossip_topics(&set));
+        self.progress
+            .set(group, &self.shared_positions(group, &set));
         self.progress.forget_partitions(group, &deleted);
         Box::pin(self.exchange.publish()).await;
         Ok(())

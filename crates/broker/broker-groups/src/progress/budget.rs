@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use catalog::Catalog;
 use groups::GroupName;
+use sorted::SortedSet;
 
 use super::Progress;
 
@@ -52,6 +53,12 @@ impl Progress {
             .map(|(name, logs)| name_bytes(name) + logs.len() * OFFSET_BYTES)
             .sum();
         self.bytes.store(queues + offsets, Relaxed);
+        drop(groups);
+
+        // A single node keeps these names indefinitely. The lock comes first, so that no new group is missed.
+        let mut unwritten = self.unwritten.lock();
+        let names = SortedSet::from_iter(self.names());
+        unwritten.retain(|name| names.contains(name));
     }
 }
 

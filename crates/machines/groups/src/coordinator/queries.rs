@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use model::{PartitionId, TopicId, TopicName};
+use model::{Offset, PartitionId, TopicId, TopicName};
 use sorted::{SortedMap, SortedSet};
 
 use super::Coordinator;
@@ -37,6 +37,13 @@ impl Coordinator {
         let group = self.groups.get(group).into_iter();
         let read = group.flat_map(|it| it.reads(&self.topics, waiting, may_read));
         read.filter_map(|id| waiting.get(&id).cloned()).collect()
+    }
+
+    /// Returns a group's committed offsets.
+    pub fn offsets(&self, group: &GroupName) -> Vec<(PartitionId, Offset)> {
+        let group = self.groups.get(group).into_iter();
+        let commits = group.flat_map(|it| it.commits.iter());
+        commits.map(|(id, commit)| (id, commit.offset)).collect()
     }
 
     /// Returns the offsets that a transaction has staged in a group.

@@ -1,5 +1,7 @@
 //! A group that reads a gossip topic, with members on both sides of a network partition.
 
+use std::sync::Arc;
+
 use broker::BrokerOptions;
 use model::{Mode, NodeId, Offset, PartitionId, PartitionIndex, TopicId};
 use seglog::{Reader as _, Store as _};
@@ -156,6 +158,79 @@ async fn the_first_commits_of_a_cluster_survive_a_restart_without_a_majority() {
     let mut seen = SortedMap::new();
     read_until(&mut [Member::new(&node, &name, "one")], &mut seen, 1).await;
     assert_eq!(Vec::from_iter(seen.keys()), ["b"]);
+}
+
+/// Lets the group read and commit the message "a", and leave.
+async fn finish_one_message(node: &ClusterNode, name: &TopicName) {
+    node.send_texts(name, &["a"]).await;
+    let mut members = [Member::new(node, name, "one")];
+    read_until(&mut members, &mut SortedMap::new(), 1).await;
+    until(
+        async || node.group("g").await.unwrap(),
+        |group| group.members.is_empty(),
+    )
+    .await;
+}
+
+/// Cuts a node off, publishes "b" there, and returns what the group reads up to that message.
+async fn read_alone(hub: &Hub, node: &ClusterNode, name: &TopicName) -> Vec<String> {
+    // The coordinator shares its progress.
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    hub.part([node.id]);
+    hub.move_to_minority(node.id);
+
+    node.send_texts(name, &["b"]).await;
+    let mut members = [Member::new(node, name, "one")];
+    let mut seen = SortedMap::new();
+    while !seen.contains_key("b") {
+        let count = seen.len() + 1;
+        read_until(&mut members, &mut seen, count).await;
+    }
+    seen.into_keys().collect()
+}
+
+/// Returns a cluster whose group finished the topic before its change to gossip mode.
+async fn finished_before_change() -> (Arc<Hub>, Vec<ClusterNode>, TopicName) {
+    let (hub, nodes, name) = Hub::with_topic(3, topic_in_mode("t", Mode::Leader, Some(3))).await;
+    finish_one_message(&nodes[0], &name).await;
+    nodes[0].switch(&name, Mode::Gossip, None).await;
+    hub.until_switched(&nodes).await;
+    (hub, nodes, name)
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_isolated_node_knows_the_commits_from_before_a_change_of_mode() {
+    for index in 0..3 {
+        let (hub, nodes, name) = finished_before_change().await;
+        assert_eq!(read_alone(&hub, &nodes[index], &name).await, ["b"]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_isolated_node_knows_the_commits_from_before_it_joined_a_single_node() {
+    let (hub, nodes, name) = Hub::with_gossip_topic(1, 1).await;
+    finish_one_message(&nodes[0], &name).await;
+
+    hub.register(NodeId(1));
+    let second = hub.start(NodeId(1), test_broker::options()).await;
+    // Reading gives the node a replica.
+    second.read_all(&name).await;
+    assert_eq!(read_alone(&hub, &second, &name).await, ["b"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn shared_commits_do_not_override_a_reset_after_the_topic_has_left_gossip_mode() {
+    let (hub, nodes, name) = finished_before_change().await;
+    // The coordinator shares its progress.
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    nodes[0].switch(&name, Mode::Leader, None).await;
+    hub.until_switched(&nodes).await;
+
+    let reset = nodes[0].reset_group("g", &name, &ReadStart::Earliest);
+    reset.await.unwrap();
+    let mut seen = SortedMap::new();
+    read_until(&mut [Member::new(&nodes[0], &name, "one")], &mut seen, 1).await;
+    assert_eq!(Vec::from_iter(seen.keys()), ["a"]);
 }
 
 /// Lets the last node read one message as the group `g` while it is cut off, and then heals the network.
