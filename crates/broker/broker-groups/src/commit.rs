@@ -200,7 +200,7 @@ impl Groups {
         membership: &Membership,
         positions: Positions,
     ) -> Result<(), GroupError> {
-        let gossiped = self.in_gossip_topics(&positions);
+        let gossiped = self.shared_positions(&slot.group, &positions);
         let fence = slot.fence(membership);
         let committed = coordinator.commit(request, &slot.group, Some(fence), positions);
         let Err(error) = committed.await else {

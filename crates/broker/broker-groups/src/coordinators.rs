@@ -40,6 +40,8 @@ impl CoordinatedService<Coordinator> for Groups {
             );
             let replayed = replayed.await?;
             let index = log.index();
+            // A queue would skip to outdated marks if this node has stored the queue's reset, but not read it yet.
+            self.exchange.read_progress().await;
             // Hold the lock so that no topic is created or deleted before the coordinator can receive notifications
             // about topics.
             let inventory = self.topics.applied.inventory.lock().await;

@@ -144,6 +144,7 @@ impl Groups {
             topics: topics.clone(),
             gossip: gossip.clone(),
             progress: progress.clone(),
+            writing: tokio::sync::Mutex::default(),
         });
 
         Arc::new(Self {

@@ -126,7 +126,7 @@ impl Groups {
             return Ok(Some(false));
         }
         coordinator.with_deliveries(slot, |it, _| it.overtake(&slot.consumer, &positions));
-        let gossiped = self.in_gossip_topics(&positions);
+        let gossiped = self.shared_positions(&slot.group, &positions);
         let committed = coordinator.commit(Request::LateCommit, &slot.group, None, positions);
         committed.await.map_err(|error| slot.refused(&error))?;
         self.progress.advance(&slot.group, &gossiped);

@@ -8,6 +8,7 @@
 mod backfill;
 mod budget;
 mod catch_up;
+mod exchange;
 mod queues;
 mod ranges;
 mod record;
@@ -16,43 +17,25 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use broker_api::TopicSettings;
-use broker_gossip::Gossip;
-use broker_partitions::log_reader::{BatchVisibility, LogReader};
-use broker_partitions::node::Node;
 use broker_partitions::revision::RevisionWatcher;
-use broker_partitions::topic::GossipTopic;
-use broker_remote::RpcClient;
-use broker_remote::version::VERSION_OF_COMPACTION;
-use broker_topics::Topics;
-use broker_topics::internal::{PROGRESS_ID, SUBSCRIPTIONS_ID};
-use catalog::{Command, EdgeRights};
+use catalog::EdgeRights;
 use groups::GroupName;
-use model::{Mode, NodeId, Offset, PartitionId, PartitionIndex, Record, Slot, Timestamp};
+use model::{NodeId, Offset, PartitionId, PartitionIndex, Timestamp};
 use parking_lot::Mutex;
 use sorted::{SortedMap, SortedSet};
 use tokio::sync::Notify;
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 use wire::Batch;
 
 use self::budget::{OFFSET_BYTES, name_bytes};
+pub(crate) use self::exchange::ProgressExchange;
 use self::ranges::FinishedRange;
 pub use self::record::reread_progress;
 use super::Groups;
 use super::commit::Positions;
 use super::queues::EncodedQueueDefinition;
 
-const PROGRESS_TOPIC: &str = "__progress";
-const SETTINGS: TopicSettings = TopicSettings {
-    retention: None,
-    retention_bytes: None,
-    segment_bytes: Some(1 << 20),
-    max_message_bytes: Some(model::limits::BATCH_BYTES_MAX),
-};
-/// The delay during which commits are collected into one write.
-const LINGER: Duration = Duration::from_millis(100);
 const LAST_WRITE_TIMEOUT: Duration = Duration::from_secs(1);
-const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// A group's offset in one origin log (the log that one node writes in a gossip topic). In a conflict, the greater
 /// value wins.
@@ -64,7 +47,25 @@ struct GroupOffset {
     offset: Option<Offset>,
 }
 
+impl GroupOffset {
+    fn change_since(self, before: Self) -> Option<Change> {
+        if self.resets > before.resets {
+            Some(Change::Rewind)
+        } else {
+            (self != before).then_some(Change::Advance)
+        }
+    }
+}
+
 type GroupOffsets = SortedMap<PartitionId, GroupOffset>;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Change {
+    /// A node that lacks this change repeats records.
+    Advance,
+    /// An offset was moved back or deleted. A node that lacks this change skips records.
+    Rewind,
+}
 
 #[derive(Debug, Default)]
 pub(crate) struct Progress {
@@ -74,7 +75,7 @@ pub(crate) struct Progress {
     /// The time of each group's newest offsets in `__progress`.
     written: Mutex<SortedMap<GroupName, Timestamp>>,
     /// Groups with local changes that are not written to `__progress` yet.
-    unwritten: Mutex<SortedSet<GroupName>>,
+    unwritten: Mutex<SortedMap<GroupName, Change>>,
     /// The next offset to read in each log of `__progress`.
     read: Mutex<SortedMap<PartitionIndex, Offset>>,
     /// Nodes whose progress has been pulled since they last became reachable.
@@ -175,7 +176,7 @@ impl Progress {
         }
         drop(groups);
         self.ranges.lock().remove(group);
-        self.write_soon(group);
+        self.write_soon(group, Change::Rewind);
     }
 
     /// Clears a group's offsets in some partitions.
@@ -192,7 +193,7 @@ impl Progress {
         }
         drop(groups);
         if is_changed {
-            self.write_soon(group);
+            self.write_soon(group, Change::Rewind);
         }
     }
 
@@ -200,10 +201,10 @@ impl Progress {
         &self,
         group: &GroupName,
         positions: &Positions,
-        change: impl Fn(GroupOffset, Offset) -> GroupOffset,
+        update: impl Fn(GroupOffset, Offset) -> GroupOffset,
     ) {
         let mut groups = self.groups.lock();
-        let mut is_changed = false;
+        let mut change = None;
         for (partition, offset) in positions {
             let growth = match groups.get(group) {
                 Some(logs) => usize::from(!logs.contains_key(partition)) * OFFSET_BYTES,
@@ -214,18 +215,25 @@ impl Progress {
             }
             let logs = groups.entry(group.clone()).or_default();
             let progress = logs.entry(*partition).or_default();
-            let changed = change(*progress, *offset);
-            is_changed |= std::mem::replace(progress, changed) != changed;
+            let before = *progress;
+            *progress = update(before, *offset);
+            change = change.max(progress.change_since(before));
         }
         drop(groups);
-        if is_changed {
-            self.write_soon(group);
+        if let Some(change) = change {
+            self.write_soon(group, change);
         }
     }
 
-    fn write_soon(&self, group: &GroupName) {
-        self.unwritten.lock().insert(group.clone());
+    fn write_soon(&self, group: &GroupName, change: Change) {
+        self.mark_unwritten(group, change);
         self.changed.notify_one();
+    }
+
+    fn mark_unwritten(&self, group: &GroupName, change: Change) {
+        let mut unwritten = self.unwritten.lock();
+        let known = unwritten.entry(group.clone()).or_insert(change);
+        *known = change.max(*known);
     }
 
     /// Merges a batch of `__progress` records. If an edge node that is restricted to certain topics wrote it,
@@ -296,168 +304,15 @@ impl Groups {
         positions
     }
 
-    /// Returns the positions to share for a commit that may move a group back.
+    /// Returns the positions of a commit that the other nodes must learn.
     ///
-    /// They include those that were shared before their topic left gossip mode. Otherwise the higher, shared offset
-    /// would override the commit.
+    /// They include those that were shared before their topic left gossip mode. Otherwise an outdated, higher offset
+    /// would override a reset.
     pub(super) fn shared_positions(&self, group: &GroupName, positions: &Positions) -> Positions {
         let mut positions = positions.clone();
         positions.retain(|(id, _)| {
             self.topics.is_or_became_gossip(id.topic) || self.progress.has_offset(group, id)
         });
         positions
-    }
-}
-
-/// Writes this node's [`Progress`] to `__progress`, and reads the progress of the other nodes from there.
-#[derive(Debug)]
-pub(crate) struct ProgressExchange {
-    pub(crate) node: Arc<Node>,
-    pub(crate) remote: RpcClient,
-    pub(crate) topics: Arc<Topics>,
-    pub(crate) gossip: Arc<Gossip>,
-    pub(crate) progress: Arc<Progress>,
-}
-
-impl ProgressExchange {
-    async fn run(&self, mut stopped: RevisionWatcher) {
-        let mut catalogs = self.node.cluster.changes();
-        loop {
-            catalogs.mark_unchanged();
-            self.track_down_nodes();
-            self.read_progress().await;
-            self.progress.prune(&self.node.catalog());
-            self.prepare_to_work_alone().await;
-            self.publish().await;
-            tokio::select! {
-                biased;
-                () = stopped.changed() => return,
-                () = self.progress.changed.notified() => {}
-                Ok(()) = catalogs.changed(), if self.topics.gossip_by_id(PROGRESS_ID).is_none() => {}
-                () = sleep(CHECK_INTERVAL) => {}
-            }
-            sleep(LINGER).await;
-        }
-    }
-
-    /// Creates `__progress` before it is needed, because creating it requires a majority. Without the topic, a node
-    /// that is cut off would forget its groups' commits at a restart.
-    async fn prepare_to_work_alone(&self) {
-        let catalog = self.node.catalog();
-        // `__subscriptions` is created with the first gossip topic. If gossip is the default mode, a gossip topic may
-        // appear later even without a majority.
-        let may_gossip = catalog.topic_by_id(SUBSCRIPTIONS_ID).is_some()
-            || self.node.options.default_mode == Mode::Gossip;
-        if may_gossip
-            && catalog.nodes().count() > 1
-            && self.node.can_propose()
-            && self.topics.gossip_by_id(PROGRESS_ID).is_none()
-            && let Ok(Err(why)) =
-                timeout(CHECK_INTERVAL, Box::pin(self.create_progress_topic())).await
-        {
-            tracing::debug!(
-                why,
-                "could not create the topic for the offsets of groups; retrying"
-            );
-        }
-    }
-
-    pub(super) async fn read_progress(&self) {
-        let Some(topic) = self.topics.gossip_by_id(PROGRESS_ID) else {
-            return;
-        };
-        for log in topic.replicas() {
-            let index = log.id.index;
-            let next = self.progress.read.lock().get(&index).copied();
-            let offsets = next.unwrap_or_default().max(log.start())..log.end();
-            if offsets.is_empty() {
-                continue;
-            }
-
-            let progress = Arc::clone(&self.progress);
-            let end = offsets.end;
-            let catalog = self.node.catalog();
-            let writer = catalog.confined_writer(Slot(index.0));
-            let learn = move |batch: &Batch| {
-                progress.learn(batch, writer.map(|it| catalog.edge_rights(it)));
-            };
-            let learnt = self.node.on_disk(move |store| {
-                LogReader::new(store, log.id, offsets, BatchVisibility::Published).replay(learn)
-            });
-
-            match learnt.await {
-                Ok(Ok(())) => drop(self.progress.read.lock().insert(index, end)),
-                Ok(Err(error)) => {
-                    tracing::warn!(%index, %error, "could not read the gossiped offsets of groups; retrying");
-                }
-                Err(_) => return,
-            }
-        }
-    }
-
-    pub(super) async fn publish(&self) {
-        // A single node need not share its progress until a second one joins.
-        if self.node.catalog().nodes().count() < 2 {
-            return;
-        }
-        let groups = std::mem::take(&mut *self.progress.unwritten.lock());
-        if groups.is_empty() {
-            return;
-        }
-        if let Err(why) = self.write_progress(&groups).await {
-            tracing::debug!(why, "could not gossip the offsets of groups; retrying");
-            self.progress.unwritten.lock().extend(groups);
-        }
-    }
-
-    async fn write_progress(&self, groups: &SortedSet<GroupName>) -> Result<(), String> {
-        let topic = match self.topics.gossip_by_id(PROGRESS_ID) {
-            Some(topic) => topic,
-            None => self.create_progress_topic().await?,
-        };
-
-        let catalog = self.node.catalog();
-        for group in groups {
-            let mut logs = self.progress.groups.lock().get(group).cloned();
-            if let Some(logs) = &mut logs {
-                logs.retain(|partition, _| !catalog.is_deleted(partition.topic));
-            }
-
-            let record = Record {
-                key: Some(group.as_str().as_bytes().to_vec().into()),
-                value: Some(record::encode(&logs.unwrap_or_default())),
-                ..Record::default()
-            };
-            // Write the queue's definition first: a node that has only the offsets would mistake the queue for a
-            // consumer group.
-            let definition = self.progress.queue_record(group);
-            let ranges = self.progress.ranges_record(group);
-            for record in definition.iter().chain([&record]).chain(&ranges) {
-                let appended = self.gossip.append_internal(&topic, record).await;
-                appended.map_err(|error| error.to_string())?;
-            }
-        }
-        Ok(())
-    }
-
-    async fn create_progress_topic(&self) -> Result<GossipTopic, String> {
-        let created = self
-            .topics
-            .create_internal_topic(PROGRESS_ID, PROGRESS_TOPIC, SETTINGS);
-        created.await.map_err(|error| error.to_string())?;
-        // Only each group's newest record matters.
-        let known = self.remote.require_version(VERSION_OF_COMPACTION).await;
-        if known.is_ok() {
-            let compact = Command::Compact {
-                id: PROGRESS_ID,
-                is_on: true,
-            };
-            let compacted = self.node.cluster.propose(compact).await;
-            compacted.map_err(|error| error.to_string())?;
-        }
-        let revision = self.node.catalog().revision();
-        self.topics.applied.reached(revision).await;
-        let topic = self.topics.gossip_by_id(PROGRESS_ID);
-        topic.ok_or_else(|| "this node has not opened the topic yet".to_owned())
     }
 }

@@ -58,7 +58,7 @@ impl Progress {
         // A single node keeps these names indefinitely. The lock comes first, so that no new group is missed.
         let mut unwritten = self.unwritten.lock();
         let names = SortedSet::from_iter(self.names());
-        unwritten.retain(|name| names.contains(name));
+        unwritten.retain(|name, _| names.contains(name));
     }
 }
 

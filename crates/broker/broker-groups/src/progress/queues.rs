@@ -8,8 +8,8 @@ use groups::GroupName;
 use model::{Record, TopicName};
 use queue::Settings;
 
-use super::Progress;
 use super::budget::name_bytes;
+use super::{Change, Progress};
 use crate::queues::EncodedQueueDefinition;
 
 impl Progress {
@@ -35,7 +35,7 @@ impl Progress {
         let known = queues.entry(name.clone()).or_default();
         *known = known.revised(definition);
         drop(queues);
-        self.write_soon(name);
+        self.write_soon(name, Change::Advance);
     }
 
     pub(super) fn queue_record(&self, name: &GroupName) -> Option<Record> {

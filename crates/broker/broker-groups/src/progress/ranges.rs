@@ -14,7 +14,7 @@ use model::{Offset, PartitionId, Record};
 use sorted::Order as _;
 use wire::codec::{Format, Reader, Writer};
 
-use super::{GroupOffsets, Progress};
+use super::{Change, GroupOffsets, Progress};
 
 const VERSION: u8 = 3;
 /// The number of ranges kept for a queue. Beyond it, the shortest ranges are dropped, and their messages may be
@@ -72,7 +72,7 @@ impl Progress {
             })
         };
         if self.add_ranges(name, ranges.into_iter().filter_map(range).collect(), &marks) {
-            self.write_soon(name);
+            self.write_soon(name, Change::Advance);
         }
     }
 

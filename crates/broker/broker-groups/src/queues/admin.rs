@@ -243,6 +243,7 @@ impl QueueService {
         host.call(bind).await?;
         let mut reply = host.update(|state| host.submit_move(state, Request::Reset(start)));
         stored_reply(&mut reply).await?;
+        Box::pin(self.exchange.publish()).await;
         Ok(host.describe())
     }
 
@@ -291,7 +292,7 @@ impl QueueHost {
     }
 
     /// Submits a request that may rewind the queue. Forgets the queue's gossiped offsets (its marks), which would
-    /// otherwise move it forward again.
+    /// otherwise move it forward again. The caller must publish that before it responds.
     pub(super) fn submit_move(&self, state: &mut HostState, request: Request) -> PendingReply {
         self.services.progress.forget(&self.name);
         state.marks.clear();

@@ -38,9 +38,9 @@ impl QueueService {
             let seek = logs.plan_seek(&targets, &moved);
             (!state.queue.is_in_use()).then(|| host.submit_move(state, Request::Seek(seek)))
         });
-        stored_reply(reply.as_mut().ok_or(QueueError::InUse)?)
-            .await
-            .map(drop)
+        stored_reply(reply.as_mut().ok_or(QueueError::InUse)?).await?;
+        Box::pin(self.exchange.publish()).await;
+        Ok(())
     }
 
     /// Discards a group's progress in a topic. Returns false if the group has not started reading it.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use broker::BrokerOptions;
+use catalog::Command;
 use model::{Mode, NodeId, Offset, PartitionId, PartitionIndex, TopicId};
 use seglog::{Reader as _, Store as _};
 use sorted::SortedMap;
@@ -219,7 +220,7 @@ async fn an_isolated_node_knows_the_commits_from_before_it_joined_a_single_node(
 }
 
 #[tokio::test(start_paused = true)]
-async fn shared_commits_do_not_override_a_reset_after_the_topic_has_left_gossip_mode() {
+async fn shared_commits_follow_a_reset_after_the_topic_has_left_gossip_mode() {
     let (hub, nodes, name) = finished_before_change().await;
     // The coordinator shares its progress.
     tokio::time::sleep(Duration::from_secs(10)).await;
@@ -230,6 +231,30 @@ async fn shared_commits_do_not_override_a_reset_after_the_topic_has_left_gossip_
     reset.await.unwrap();
     let mut seen = SortedMap::new();
     read_until(&mut [Member::new(&nodes[0], &name, "one")], &mut seen, 1).await;
+    assert_eq!(Vec::from_iter(seen.keys()), ["a"]);
+
+    nodes[0].switch(&name, Mode::Gossip, None).await;
+    hub.until_switched(&nodes).await;
+    assert_eq!(read_alone(&hub, &nodes[2], &name).await, ["b"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reset_on_the_last_node_of_a_cluster_survives_a_restart() {
+    let (hub, mut nodes, name) = Hub::with_gossip_topic(2, 2).await;
+    finish_one_message(&nodes[0], &name).await;
+    hub.set_down(NodeId(1), true);
+    let remove = Command::RemoveNode {
+        id: NodeId(1),
+        lose_partitions: true,
+    };
+    hub.agree(&remove).unwrap();
+
+    let node = nodes.swap_remove(0);
+    let reset = async || node.reset_group("g", &name, &ReadStart::Earliest).await;
+    until(reset, Result::is_ok).await.unwrap();
+    let node = hub.restart(hub.crash(node), test_broker::options()).await;
+    let mut seen = SortedMap::new();
+    read_until(&mut [Member::new(&node, &name, "one")], &mut seen, 1).await;
     assert_eq!(Vec::from_iter(seen.keys()), ["a"]);
 }
 

@@ -296,6 +296,23 @@ async fn an_isolated_node_does_not_repeat_partitions_that_were_finished_in_leade
     assert!(!delivered.contains("done"), "{delivered:?}");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_reset_on_a_gossip_topic_survives_an_immediate_failover() {
+    let cluster = Cluster::new(Mode::Gossip).await;
+    let (old, coordinator) = cluster.node(0);
+    let (_, other) = cluster.node(1);
+    send(other, &["a1"]).await;
+    work_until(other, &["a1"]).await;
+    // The coordinator shares its progress.
+    tokio::time::sleep(Duration::from_secs(10)).await;
+
+    let name = topic("t");
+    let reset = coordinator.reset_group("q", &name, &ReadStart::Earliest);
+    reset.await.unwrap();
+    cluster.hub.set_down(old, true);
+    take(other, ["a1"]).await;
+}
+
 /// Returns a cluster whose topic has "a1" from before a change to gossip mode.
 async fn with_backlog_in_predecessor() -> Cluster {
     let cluster = Cluster::new(Mode::Leader).await;
