@@ -395,7 +395,8 @@ impl QueueHost {
         let is_at_end = read.cursor == found.cursor;
         let has_entered_link = read.cursor.topic() != found.cursor.topic();
         if has_entered_link {
-            state.first_passed_link.get_or_insert(read.cursor.topic());
+            let passed = read.cursor.topic();
+            state.first_passed_link.get_or_insert(passed);
         }
         let input = Input::Found {
             from: read.cursor,
