@@ -65,9 +65,7 @@ impl Groups {
             GroupRequest::Subscribe(asked) | GroupRequest::SubscribeToPatterns(asked, _) => {
                 asked.topics.iter().all(is_found)
             }
-            GroupRequest::Unsubscribe { .. } => {
-                self.topics.gossip_topics().iter().any(|it| it.is_listed())
-            }
+            GroupRequest::Unsubscribe { .. } => self.topics.has_listed_gossip_topic(),
             GroupRequest::Queue(request) => match &**request {
                 QueueRequest::Take(take, _) => is_found(&take.topic),
                 QueueRequest::Answer(answer) => {

@@ -173,6 +173,10 @@ impl Topics {
         self.maps.read().gossip.values().cloned().collect()
     }
 
+    pub fn has_listed_gossip_topic(&self) -> bool {
+        self.maps.read().gossip.values().any(|it| it.is_listed())
+    }
+
     pub fn replica(&self, id: PartitionId) -> Option<Arc<Replica>> {
         self.any_by_id(id.topic)?.replica(id.index)
     }

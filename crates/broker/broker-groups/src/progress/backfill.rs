@@ -31,8 +31,7 @@ impl Groups {
     }
 
     async fn backfill(&self, coordinator: &Coordinator) {
-        let has_gossip_topic = self.topics.gossip_topics().iter().any(|it| it.is_listed());
-        if !has_gossip_topic || coordinator.log.is_discarding() {
+        if !self.topics.has_listed_gossip_topic() || coordinator.log.is_discarding() {
             return;
         }
 
