@@ -49,7 +49,7 @@ impl Groups {
         handover.clear();
         drop(exclusive);
         self.progress.forget(&group);
-        Box::pin(self.exchange.publish()).await;
+        Box::pin(self.exchange.publish(&group)).await;
         Ok(())
     }
 

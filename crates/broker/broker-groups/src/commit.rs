@@ -158,7 +158,7 @@ impl Groups {
         drop(exclusive);
         if !gossiped.is_empty() {
             self.progress.set(group, &gossiped);
-            Box::pin(self.exchange.publish()).await;
+            Box::pin(self.exchange.publish(group)).await;
         }
         Ok(())
     }

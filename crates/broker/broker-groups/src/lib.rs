@@ -145,6 +145,7 @@ impl Groups {
             gossip: gossip.clone(),
             progress: progress.clone(),
             writing: tokio::sync::Mutex::default(),
+            rewinds: parking_lot::Mutex::default(),
         });
 
         Arc::new(Self {

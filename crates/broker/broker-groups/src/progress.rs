@@ -295,7 +295,7 @@ impl Groups {
             .all()
             .iter()
             .for_each(|it| it.queues.share_progress());
-        let _ = timeout(LAST_WRITE_TIMEOUT, Box::pin(self.exchange.publish())).await;
+        let _ = timeout(LAST_WRITE_TIMEOUT, Box::pin(self.exchange.write_changes())).await;
     }
 
     pub(super) fn in_gossip_topics(&self, positions: &Positions) -> Positions {

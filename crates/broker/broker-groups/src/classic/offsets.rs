@@ -73,7 +73,7 @@ impl Groups {
         let changes = plan.further_changes(coordinator, group)?;
         self.amend(coordinator, group, changes).await?;
         if is_reset && !gossiped.is_empty() {
-            Box::pin(self.exchange.publish()).await;
+            Box::pin(self.exchange.publish(group)).await;
         }
 
         self.node.counts.commits.add(1);
@@ -256,7 +256,7 @@ impl Groups {
         self.progress
             .set(group, &self.shared_positions(group, &set));
         self.progress.forget_partitions(group, &deleted);
-        Box::pin(self.exchange.publish()).await;
+        Box::pin(self.exchange.publish(group)).await;
         Ok(())
     }
 

@@ -16,6 +16,7 @@ use broker_topics::internal::{PROGRESS_ID, SUBSCRIPTIONS_ID};
 use catalog::Command;
 use groups::GroupName;
 use model::{Mode, Record, Slot};
+use parking_lot::Mutex;
 use sorted::SortedMap;
 use tokio::time::{Instant, sleep, timeout};
 use wire::Batch;
@@ -45,6 +46,8 @@ pub(crate) struct ProgressExchange {
     pub(crate) progress: Arc<Progress>,
     /// Held during a write, so that a second caller waits for the changes that the first has taken.
     pub(crate) writing: tokio::sync::Mutex<()>,
+    /// The groups with a recently written rewind, and the time until which a request waits for its replication.
+    pub(crate) rewinds: Mutex<SortedMap<GroupName, Instant>>,
 }
 
 impl ProgressExchange {
@@ -56,7 +59,7 @@ impl ProgressExchange {
             self.read_progress().await;
             self.progress.prune(&self.node.catalog());
             self.prepare_to_work_alone().await;
-            self.publish().await;
+            self.write_changes().await;
             tokio::select! {
                 biased;
                 () = stopped.changed() => return,
@@ -123,8 +126,16 @@ impl ProgressExchange {
         }
     }
 
-    /// Writes the changes so far. If one of them is a rewind, also waits for the other nodes to store it.
-    pub(crate) async fn publish(&self) {
+    /// Writes the changes so far. If `group` has just been rewound, also waits for the other nodes to store that.
+    pub(crate) async fn publish(&self, group: &GroupName) {
+        self.write_changes().await;
+        let deadline = self.rewinds.lock().get(group).copied();
+        if let Some(deadline) = deadline {
+            self.until_replicated(deadline).await;
+        }
+    }
+
+    pub(super) async fn write_changes(&self) {
         // A single node need not share its progress until a second one joins. If it once had peers, it must replace the
         // records from that time, which it reads at every start.
         let is_alone = self.node.catalog().nodes().count() < 2;
@@ -133,6 +144,8 @@ impl ProgressExchange {
         }
 
         let _writing = self.writing.lock().await;
+        let now = Instant::now();
+        self.rewinds.lock().retain(|_, deadline| *deadline > now);
         let changes = std::mem::take(&mut *self.progress.unwritten.lock());
         if changes.is_empty() {
             return;
@@ -143,20 +156,25 @@ impl ProgressExchange {
             for (group, change) in changes {
                 self.progress.mark_unwritten(&group, change);
             }
-        } else if changes.values().any(|it| *it == Change::Rewind) {
-            self.until_replicated().await;
+            return;
+        }
+
+        let deadline = Instant::now() + REPLICATION_TIMEOUT;
+        for (group, change) in changes {
+            if change == Change::Rewind {
+                self.rewinds.lock().insert(group, deadline);
+            }
         }
     }
 
-    /// Waits until the reachable nodes have this node's progress, or for [`REPLICATION_TIMEOUT`].
-    async fn until_replicated(&self) {
+    /// Waits until the reachable nodes have this node's progress.
+    async fn until_replicated(&self, deadline: Instant) {
         let topic = self.topics.gossip_by_id(PROGRESS_ID);
         let Some(log) = topic.and_then(|it| it.own_log()) else {
             return;
         };
-        let until = Instant::now() + REPLICATION_TIMEOUT;
         let gossip = &self.gossip;
-        let stored = gossip.until_on_disks(log.id, log.synced_end(), RequiredDisks::All, until);
+        let stored = gossip.until_on_disks(log.id, log.synced_end(), RequiredDisks::All, deadline);
         if let Err(error) = stored.await {
             tracing::debug!(%error, "some nodes do not have the rewind of a group yet");
         }

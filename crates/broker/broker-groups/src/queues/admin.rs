@@ -243,7 +243,7 @@ impl QueueService {
         host.call(bind).await?;
         let mut reply = host.update(|state| host.submit_move(state, Request::Reset(start)));
         stored_reply(&mut reply).await?;
-        Box::pin(self.exchange.publish()).await;
+        Box::pin(self.exchange.publish(&host.name)).await;
         Ok(host.describe())
     }
 
@@ -262,7 +262,7 @@ impl QueueService {
         host.call(Request::Delete).await?;
         self.progress.define_queue(&host.name, None);
         self.progress.forget(&host.name);
-        Box::pin(self.exchange.publish()).await;
+        Box::pin(self.exchange.publish(&host.name)).await;
         Ok(())
     }
 }

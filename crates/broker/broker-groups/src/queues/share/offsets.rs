@@ -39,7 +39,7 @@ impl QueueService {
             (!state.queue.is_in_use()).then(|| host.submit_move(state, Request::Seek(seek)))
         });
         stored_reply(reply.as_mut().ok_or(QueueError::InUse)?).await?;
-        Box::pin(self.exchange.publish()).await;
+        Box::pin(self.exchange.publish(&host.name)).await;
         Ok(())
     }
 
@@ -68,7 +68,7 @@ impl QueueService {
             state.cache.clear();
             host.interrupt_reader();
         });
-        Box::pin(self.exchange.publish()).await;
+        Box::pin(self.exchange.publish(&host.name)).await;
         Ok(true)
     }
 }

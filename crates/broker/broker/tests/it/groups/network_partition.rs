@@ -10,6 +10,7 @@ use sorted::SortedMap;
 use test_broker::{Retry, eventually, until};
 
 use super::*;
+use crate::any_node::groups::coordinator;
 use crate::cluster::{ClusterNode, until_applied};
 use crate::fixtures::{numbered_texts, topic_in_mode};
 
@@ -256,6 +257,47 @@ async fn a_reset_on_the_last_node_of_a_cluster_survives_a_restart() {
     let mut seen = SortedMap::new();
     read_until(&mut [Member::new(&node, &name, "one")], &mut seen, 1).await;
     assert_eq!(Vec::from_iter(seen.keys()), ["a"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rewind_that_waits_for_a_paused_node_delays_no_other_group() {
+    let (hub, nodes, name) = Hub::with_gossip_topic(4, 4).await;
+    finish_one_message(&nodes[0], &name).await;
+    let node = &nodes[usize::from(coordinator(&hub, "g").0)];
+    let end = node.poll_from(&name, ReadStart::Earliest).await.cursor;
+
+    // Both groups are in one partition of `__groups`. The paused node has no replica of it, so it delays no commit.
+    let partition_of = |group: &str| wire::partition_for_key(group.as_bytes(), 32);
+    let mut names = (0..).map(|number| format!("other-{number}"));
+    let other = names.find(|it| partition_of(it) == partition_of("g"));
+    let other = other.unwrap();
+    let catalog = hub.catalog();
+    let groups = catalog.topic(&topic("__groups")).unwrap();
+    let replicas = &groups.partition(partition_of("g")).unwrap().replicas;
+    let outsider = nodes.iter().find(|it| !replicas.contains(&it.id));
+    hub.pause(outsider.unwrap().id);
+
+    let started = Instant::now();
+    let rewind = async {
+        let reset = node.reset_group("g", &name, &ReadStart::Earliest);
+        reset.await.unwrap();
+        started.elapsed()
+    };
+    // Commits all the time during which the rewind may be waiting.
+    let slowest_commit = async {
+        let mut slowest = Duration::ZERO;
+        for _ in 0..50 {
+            let started = Instant::now();
+            node.commit_for(&other, end.clone()).await;
+            slowest = slowest.max(started.elapsed());
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        slowest
+    };
+
+    let (rewind, commit) = tokio::join!(biased; rewind, slowest_commit);
+    assert!(rewind >= Duration::from_secs(2), "{rewind:?}");
+    assert!(commit < Duration::from_millis(500), "{commit:?}");
 }
 
 /// Lets the last node read one message as the group `g` while it is cut off, and then heals the network.
