@@ -62,6 +62,7 @@ use tokio::time::{Instant, timeout_at};
 use self::applied::{AppliedCatalog, StoreInventory};
 use self::expected::AwaitedTopics;
 use self::last_known::ReplicaViewCache;
+use self::lookup::TopicLookup;
 use self::replicas::ReplicaResources;
 use self::snapshots::SnapshotTracker;
 
@@ -248,10 +249,7 @@ impl Topics {
         match self.by_name(name) {
             Some(topic) => Ok(topic),
             None if name.is_internal() => Err(TopicError::Unknown(name.into())),
-            None => {
-                Box::pin(self.refresh()).await?;
-                self.topic(name)
-            }
+            None => Box::pin(TopicLookup::default().find(self, name)).await,
         }
     }
 
@@ -279,10 +277,12 @@ impl Topics {
 
     /// Refreshes the catalog once if this id is neither open nor known to be deleted.
     pub async fn refresh_if_unknown(&self, id: TopicId) -> Result<(), TopicError> {
-        if self.by_id(id).is_none() && !self.node.catalog().is_deleted(id) {
-            Box::pin(self.refresh()).await?;
+        let is_known = || self.by_id(id).is_some() || self.node.catalog().is_deleted(id);
+        if is_known() {
+            return Ok(());
         }
-        Ok(())
+        let refreshed = Box::pin(self.refresh()).await;
+        if is_known() { Ok(()) } else { refreshed }
     }
 
     pub fn described(&self, topic: &Topic) -> TopicDescription {

@@ -22,8 +22,11 @@ impl TopicLookup {
         if let Some(topic) = topics.by_name(name) {
             return Ok(topic);
         }
-        self.refresh(topics).await?;
-        topics.topic(name)
+        match self.refresh(topics).await {
+            Ok(()) => topics.topic(name),
+            // The topic may have arrived while the refresh was waiting for a majority.
+            Err(error) => topics.by_name(name).ok_or(error),
+        }
     }
 
     /// Refreshes the catalog on the first call. Later calls return the result of the first.

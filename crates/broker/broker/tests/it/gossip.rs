@@ -14,6 +14,7 @@ use crate::calls::Calls as _;
 use crate::cluster::Hub;
 use crate::fixtures::{
     assert_code, group_poll, numbered_texts, poll, producer_batch, publish_of, record, texts,
+    topic_in_mode,
 };
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -323,4 +324,21 @@ async fn a_batch_resent_across_a_partition_is_read_once() {
         // With 7 records per poll, responses end in the middle of batches.
         reader.read_all(&node.broker, &name, 120).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_publish_succeeds_if_its_topic_arrives_while_no_majority_answers() {
+    let (hub, nodes) = Hub::of(3).await;
+    let late = &nodes[2];
+    hub.move_to_minority(late.id);
+    let new = topic_in_mode("news", Mode::Gossip, Some(3));
+    let name = nodes[0].create(new).await.name;
+
+    // The node gets the new catalog, but its pending read of the catalog is never answered.
+    let deliver_catalog = async {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        hub.return_to_majority(late.id);
+    };
+    tokio::join!(biased; late.send_texts(&name, &["a"]), deliver_catalog);
+    assert_eq!(texts(&late.read_all(&name).await), ["a"]);
 }
