@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 from . import processes
 from .options import OPTIONS, ROOT
-from .processes import NICE, Command
+from .processes import Command
 from .waiting import Failure, NotYet, eventually, expect, expect_none
 
 DRIVERS = ROOT / "tests/kafka/drivers"
@@ -153,7 +153,7 @@ class Driver:
 
     def __init__(self, client: Client, directory: Path) -> None:
         self.name = client.name
-        self.process = processes.start([*NICE, *client.command], directory / f"{client.name}.log", piped=True)
+        self.process = processes.start(client.command, directory / f"{client.name}.log", piped=True)
         self._jobs: dict[str, Job] = {}
         self._names = itertools.count()
         self._input_lock = threading.Lock()
@@ -173,7 +173,10 @@ class Driver:
             self.process.stdin.flush()
 
     def _read_reports(self) -> None:
-        for line in self.process.stdout or []:
+        for number, line in enumerate(self.process.stdout or []):
+            # Not earlier: on a busy machine, a JVM with a low priority needs longer than its client's timeouts to load its classes.
+            if number == 0:
+                processes.lower_priority(self.process)
             name, *fields = line.rstrip("\n").split("\t")
             self._jobs[name].on_report(fields)
         for job in list(self._jobs.values()):

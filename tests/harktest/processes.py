@@ -18,7 +18,8 @@ ENVIRONMENT = {
 Command = Sequence[str | Path]
 
 # Clients must not starve the nodes, which would take each other for dead.
-NICE = ["nice", "-n", "7"]
+CLIENT_NICENESS = 7
+NICE = ["nice", "-n", str(CLIENT_NICENESS)]
 
 _children: list[subprocess.Popen[str]] = []
 _children_lock = threading.Lock()
@@ -30,6 +31,16 @@ def start(command: Command, log: Path, *, piped: bool = False) -> subprocess.Pop
         stdin, stdout = (subprocess.PIPE, subprocess.PIPE) if piped else (subprocess.DEVNULL, output.fileno())
         _children.append(subprocess.Popen(command, stdin=stdin, stdout=stdout, stderr=output, text=True, env=ENVIRONMENT))
         return _children[-1]
+
+
+def lower_priority(process: subprocess.Popen[str]) -> None:
+    """Gives a running process the priority of a client."""
+    niceness = os.getpriority(os.PRIO_PROCESS, 0) + CLIENT_NICENESS
+    # On Linux, each thread has its own priority.
+    threads = [int(it.name) for it in Path(f"/proc/{process.pid}/task").glob("*")]
+    for thread in threads or [process.pid]:
+        with suppress(ProcessLookupError):
+            os.setpriority(os.PRIO_PROCESS, thread, niceness)
 
 
 def stop(process: subprocess.Popen[str]) -> None:

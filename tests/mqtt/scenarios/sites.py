@@ -109,7 +109,8 @@ def a_reused_id_loses_no_publish(scene: Scene, *, begins_on_edge: bool, is_heale
     first.restart()
     if is_healed:
         second.restart()
-    send_with_first_id(scene, resume_when_available(scene, device), name, dup=True)
+    # The node disconnects the client if the other node's newer session arrives after the connect. The client then resends.
+    eventually(lambda: send_with_first_id(scene, resume_when_available(scene, device), name, dup=True))
     eventually(lambda: expect(len(stored(first, "mqtt", name)), 2, "the records"))
 
 

@@ -14,6 +14,7 @@ use test_support::scaled;
 use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
+use super::has_topic;
 use super::partition::{MINORITY, NODES, cluster, each_cut, net};
 use crate::DEADLINE;
 use crate::fixtures::{Net, Node, run};
@@ -33,6 +34,13 @@ async fn both_sides_of_a_partition_accept_messages_and_all_are_delivered_once() 
         &format!("topic create {TOPIC} --mode gossip"),
     )
     .ok();
+    // A node needs a majority to learn of the topic.
+    for member in &cluster.nodes {
+        crate::until("every node has the topic", async || {
+            has_topic(member, TOPIC).await
+        })
+        .await;
+    }
 
     let publishing = Arc::new(Publishing::default());
     let members: Vec<Arc<Node>> = cluster.nodes.drain(..).map(Arc::new).collect();
