@@ -22,6 +22,14 @@ pub(super) const MUTANTS: &[Mutant] = &[
         why: "the journal can still take the run",
     },
     Mutant {
+        name: "old-extent-applied-again",
+        file: "storage/seglog/src/log/recover/tail.rs",
+        find: "row.flushed < segment.extent.end",
+        replace: "row.flushed != segment.extent.end",
+        caught_by: &["S1", "S2", "S3"],
+        why: "a checkpoint seems to be older than all groups after it",
+    },
+    Mutant {
         name: "written-before-the-first-checkpoint",
         file: "storage/seglog/src/log/control.rs",
         find: "Err(AppendError::Full) if self.has_begun() => {}",

@@ -14,7 +14,6 @@ pub(super) const KNOWN: &[(&str, &str)] = &[
     ("refusal-lets-a-later-one-through", "chaos --seed 5 --seeds 1"),
     ("full-disk-for-ever", "chaos --seed 7 --seeds 1"),
     ("full-disk-stops-the-journal", "chaos --seed 1 --seeds 1"),
-    ("old-extent-applied-again", "chaos --seed 189 --seeds 1"),
     ("vote-answered-before-sync", "scripts --seed 1 --seeds 1"),
     ("entries-answered-before-sync", "scripts --seed 1 --seeds 1"),
     ("start-not-written-down-before-it-registers", "scripts --seed 1 --seeds 1"),

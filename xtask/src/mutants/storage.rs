@@ -94,14 +94,6 @@ pub(super) const MUTANTS: &[Mutant] = &[
         why: "all other data beyond the checkpoint is in the journal",
     },
     Mutant {
-        name: "old-extent-applied-again",
-        file: TAIL,
-        find: "row.flushed < segment.extent.end",
-        replace: "row.flushed != segment.extent.end",
-        caught_by: &["S1", "S2", "S3"],
-        why: "a checkpoint seems to be older than all groups after it",
-    },
-    Mutant {
         name: "drop-passes-its-run",
         file: QUEUE,
         find: "for item in self.ready() {",

@@ -5,6 +5,7 @@ use simdisk::{CrashMode, OpKind};
 use crate::check::{Violation, ensure};
 use crate::cluster::replicas::{gossip, late_writes};
 use crate::driver::Driver;
+use crate::engine::SEGMENT_FILES_OPEN_MAX;
 use crate::plan::{LONG_SLOT, Step};
 use crate::trace::Trace;
 
@@ -18,10 +19,11 @@ const HARNESS: &str = "X1";
 
 type Script = fn(&mut Driver) -> Result<(), Violation>;
 
-const STORAGE: [(&str, Script); 3] = [
+const STORAGE: [(&str, Script); 4] = [
     ("failed journal sync", restart_after_a_failed_journal_sync),
     ("failed segment sync", fail_the_sync_of_a_write_in_place),
     ("start on a full disk", drop_before_the_first_checkpoint),
+    ("interrupted flush", checkpoint_during_an_interrupted_flush),
 ];
 
 pub fn run(seed: u64) -> Result<(), Violation> {
@@ -80,6 +82,27 @@ fn drop_before_the_first_checkpoint(driver: &mut Driver) -> Result<(), Violation
     make_journal_file(driver)?;
     driver.step(Step::Commit)?;
     driver.step(Step::IdleMark)
+}
+
+/// Writes a checkpoint that lists segments after a write in place, but does not cover that write's group.
+fn checkpoint_during_an_interrupted_flush(driver: &mut Driver) -> Result<(), Violation> {
+    let commit_to_short_segments = |driver: &mut Driver, value_bytes| {
+        make_journal_file(driver)?;
+        driver.step(Step::append(0, 1, value_bytes))?;
+        driver.step(Step::Commit)
+    };
+    driver.step(Step::Create { slot: 0 })?;
+    // The second large append is written in place.
+    commit_to_short_segments(driver, 1_000)?;
+    driver.check_takes_appends()?;
+    commit_to_short_segments(driver, 1_000)?;
+
+    // Each of these needs a new segment. The flush may open half of the files, so it stops before the last one.
+    for _ in 0..=SEGMENT_FILES_OPEN_MAX / 2 {
+        commit_to_short_segments(driver, 3_000)?;
+    }
+    driver.step(Step::Flush)?;
+    driver.step(Step::Checkpoint)
 }
 
 fn commit_with_failed_sync(driver: &mut Driver, file: &str, bytes: usize) -> Result<(), Violation> {
