@@ -31,11 +31,16 @@ pub(crate) async fn choose_coordinators(node: &ClusterNode, name: &TopicName) {
     node.commit_for("g", nothing).await;
 }
 
+/// Returns the partition of `__groups` that stores the group.
+pub(crate) fn partition_of(group: &str) -> PartitionIndex {
+    wire::partition_for_key(group.as_bytes(), 32)
+}
+
 pub(crate) fn coordinator(hub: &Hub, group: &str) -> NodeId {
     let catalog = hub.catalog();
     let topic = catalog.topic(&topic("__groups")).unwrap();
-    let index = wire::partition_for_key(group.as_bytes(), 32);
-    topic.partition(index).unwrap().leader.unwrap()
+    let partition = topic.partition(partition_of(group)).unwrap();
+    partition.leader.unwrap()
 }
 
 /// Returns a group that `node` coordinates.

@@ -10,7 +10,7 @@ use sorted::SortedMap;
 use test_broker::{Retry, eventually, until};
 
 use super::*;
-use crate::any_node::groups::coordinator;
+use crate::any_node::groups::{coordinator, partition_of};
 use crate::cluster::{ClusterNode, until_applied};
 use crate::fixtures::{numbered_texts, topic_in_mode};
 
@@ -267,7 +267,6 @@ async fn a_rewind_that_waits_for_a_paused_node_delays_no_other_group() {
     let end = node.poll_from(&name, ReadStart::Earliest).await.cursor;
 
     // Both groups are in one partition of `__groups`. The paused node has no replica of it, so it delays no commit.
-    let partition_of = |group: &str| wire::partition_for_key(group.as_bytes(), 32);
     let mut names = (0..).map(|number| format!("other-{number}"));
     let other = names.find(|it| partition_of(it) == partition_of("g"));
     let other = other.unwrap();
