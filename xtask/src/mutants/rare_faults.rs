@@ -30,6 +30,15 @@ pub(super) const MUTANTS: &[Mutant] = &[
         why: "a checkpoint seems to be older than all groups after it",
     },
     Mutant {
+        name: "settings-revive-a-dropped-partition",
+        file: "storage/seglog/src/log/recover.rs",
+        find: "(None, _) if tail.drops_later(entry.partition, head) =>",
+        replace: "(None, change) if !matches!(change, EntryChange::Create(_)) \
+                  && tail.drops_later(entry.partition, head) =>",
+        caught_by: &["S3"],
+        why: "once a bug in Hark: the entry that creates a partition also changes its settings",
+    },
+    Mutant {
         name: "written-before-the-first-checkpoint",
         file: "storage/seglog/src/log/control.rs",
         find: "Err(AppendError::Full) if self.has_begun() => {}",

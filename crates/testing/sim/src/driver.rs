@@ -182,6 +182,7 @@ impl Driver {
 
     fn create(&mut self, slot: usize) -> Result<(), Violation> {
         if self.slots[slot].is_some() {
+            self.repeat_settings(slot);
             return Ok(());
         }
         let settings = settings(slot);
@@ -193,6 +194,14 @@ impl Driver {
             self.slots[slot] = Some(place);
         }
         Ok(())
+    }
+
+    /// Creates an existing partition again, as a broker does to change its settings.
+    fn repeat_settings(&self, slot: usize) {
+        if let (Some((_, id)), Some(log)) = (self.partition(slot), &self.log) {
+            // The settings are the same, so a failure changes nothing.
+            let _unchanged = log.create_partitions(&[id], settings(slot));
+        }
     }
 
     fn drop_partition(&mut self, slot: usize) -> Result<(), Violation> {

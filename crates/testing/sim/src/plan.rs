@@ -27,6 +27,7 @@ pub(crate) enum Step {
     MakeJournal,
     /// Writes the marker that confirms the last group commit, as the log does when appends pause.
     IdleMark,
+    /// Creates the slot's partition. If it exists, writes its settings again.
     Create {
         slot: usize,
     },

@@ -19,11 +19,12 @@ const HARNESS: &str = "X1";
 
 type Script = fn(&mut Driver) -> Result<(), Violation>;
 
-const STORAGE: [(&str, Script); 4] = [
+const STORAGE: [(&str, Script); 5] = [
     ("failed journal sync", restart_after_a_failed_journal_sync),
     ("failed segment sync", fail_the_sync_of_a_write_in_place),
     ("start on a full disk", drop_before_the_first_checkpoint),
     ("interrupted flush", checkpoint_during_an_interrupted_flush),
+    ("unflushed drop", checkpoint_after_an_unflushed_drop),
 ];
 
 pub fn run(seed: u64) -> Result<(), Violation> {
@@ -102,6 +103,16 @@ fn checkpoint_during_an_interrupted_flush(driver: &mut Driver) -> Result<(), Vio
         commit_to_short_segments(driver, 3_000)?;
     }
     driver.step(Step::Flush)?;
+    driver.step(Step::Checkpoint)
+}
+
+/// Writes a checkpoint that omits a dropped partition, but covers neither its last settings nor the append after them.
+fn checkpoint_after_an_unflushed_drop(driver: &mut Driver) -> Result<(), Violation> {
+    driver.step(Step::Flush)?;
+    driver.step(Step::Create { slot: LONG_SLOT })?;
+    make_journal_file(driver)?;
+    commit(driver, 20)?;
+    driver.step(Step::Drop { slot: LONG_SLOT })?;
     driver.step(Step::Checkpoint)
 }
 

@@ -3,9 +3,10 @@
 //! 1. Load the checkpoint, which has the durable segment ends and the first group to replay. Segments are not read.
 //! 2. Scan the journal (`recover/tail.rs`) to find its end, and to distinguish a torn write from corruption. Corruption
 //!    aborts the startup before anything is changed.
-//! 3. Truncate the segments to their durable ends, from the checkpoint or from later extent entries. The journal has
+//! 3. Rewrite the last group, which may exist only in the page cache, so that the replay can rely on every group.
+//! 4. Truncate the segments to their durable ends, from the checkpoint or from later extent entries. The journal has
 //!    all acknowledged data beyond those.
-//! 4. Replay the journal, flush, and write a checkpoint. So all recovered data is synced again before it is relied on,
+//! 5. Replay the journal, flush, and write a checkpoint. So all recovered data is synced again before it is relied on,
 //!    and the ring starts empty.
 
 mod samples;
@@ -23,7 +24,7 @@ use sorted::{SortedMap, SortedSet};
 
 use crate::disk::{lock_directory, wrong_engine};
 use crate::sqlite::DATABASE_FILE;
-use crate::{Disk, DiskFile, Sealer, StoreError, seal};
+use crate::{Disk, DiskFile, PartitionSettings, Sealer, StoreError, seal};
 
 use super::backlog::{Backlog, CommittedGroup};
 use super::checkpoint::{self, CheckpointMode, CheckpointState, CheckpointTable, PartitionRow};
@@ -77,11 +78,7 @@ pub(super) fn open(
 
     // On a copy-on-write file system, rewriting the last group needs free space. Do it first, before truncating and
     // flushing can use up that space.
-    let written = if log.disk.moves_blocks() {
-        log.rewrite_last_group(&tail)
-    } else {
-        Ok(())
-    };
+    let written = log.rewrite_last_group(&tail);
     if !table.clean {
         log.truncate_unsynced(&table)
             .map_err(|error| io_error("cannot truncate the segments", error))?;
@@ -290,21 +287,19 @@ impl Log {
         entry: &GroupEntry,
         frame: Bytes,
     ) -> Result<Option<(Arc<Partition>, Change)>, StoreError> {
-        let known = self.partition(entry.partition);
-        if let EntryChange::Create(settings) = entry.change {
-            let made = || Arc::new(Partition::new(entry.partition, settings, Offset::ZERO));
-            return Ok(Some((known.unwrap_or_else(made), Change::Create(settings))));
-        }
-
-        let Some(partition) = known else {
-            // The partition is not in the checkpoint. That is valid only if a later group drops it.
-            if tail.dropped.contains(&entry.partition) {
-                return Ok(None);
+        let empty = |settings| Arc::new(Partition::new(entry.partition, settings, Offset::ZERO));
+        let partition = match (self.partition(entry.partition), entry.change) {
+            (Some(known), _) => known,
+            // Replay the drop, so that the partition is not recreated before a checkpoint covers it.
+            (None, EntryChange::Drop) => empty(PartitionSettings::default()),
+            // A checkpoint omits a dropped partition even if it does not cover the drop. Skip a `Create` too: it may only
+            // have changed the settings, and then the appends after it do not begin at zero.
+            (None, _) if tail.drops_later(entry.partition, head) => return Ok(None),
+            (None, EntryChange::Create(settings)) => empty(settings),
+            (None, _) => {
+                let what = "a change of an unknown partition";
+                return Err(tail::damaged_at(head.place, what));
             }
-            return Err(tail::damaged_at(
-                head.place,
-                "a change of an unknown partition",
-            ));
         };
 
         let change = match entry.change {
@@ -351,12 +346,6 @@ impl Log {
             return Err(self.stopped());
         }
         if self.is_full() {
-            // Without a checkpoint, nothing has synced the last recovered group again, so rewrite it now. A
-            // copy-on-write file system has already had that rewrite in `open`. Skip it too if a checkpoint covers the
-            // groups, because their files may have been removed.
-            if !self.disk.moves_blocks() && !self.has_begun() {
-                self.rewrite_last_group(tail)?;
-            }
             self.resume_after(tail);
             self.restore_partial_reserve();
             return Ok(());

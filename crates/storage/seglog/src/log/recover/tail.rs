@@ -8,7 +8,7 @@ use std::io;
 
 use bytes::Bytes;
 use model::PartitionId;
-use sorted::{SortedMap, SortedSet};
+use sorted::SortedMap;
 
 use crate::{Disk, DiskFile, StoreError};
 
@@ -28,7 +28,8 @@ pub(super) struct JournalTail {
     /// Oldest first, without gaps.
     pub(super) groups: Vec<GroupHead>,
     pub(super) next_sequence: u64,
-    pub(super) dropped: SortedSet<PartitionId>,
+    /// The sequence number of each dropped partition's last drop.
+    drops: SortedMap<PartitionId, u64>,
     /// The extent entries, which record writes in place, oldest first and each with its group.
     extents: Vec<(GroupHead, PartitionId, SegmentRow)>,
     journal: u64,
@@ -81,7 +82,7 @@ impl JournalTail {
         let mut tail = Self {
             groups: Vec::new(),
             next_sequence: table.next_sequence,
-            dropped: SortedSet::new(),
+            drops: SortedMap::new(),
             extents: Vec::new(),
             journal: table.journal,
             files: search
@@ -97,7 +98,7 @@ impl JournalTail {
             tail.next_sequence += 1;
             for GroupEntry { partition, change } in group.entries {
                 match change {
-                    EntryChange::Drop => drop(tail.dropped.insert(partition)),
+                    EntryChange::Drop => drop(tail.drops.insert(partition, group.head.sequence)),
                     EntryChange::Extent(row) => tail.extents.push((group.head, partition, row)),
                     _ => {}
                 }
@@ -122,6 +123,12 @@ impl JournalTail {
 
     pub(super) const fn has_extents(&self) -> bool {
         !self.extents.is_empty()
+    }
+
+    /// Returns true if this group or a later one drops the partition.
+    pub(super) fn drops_later(&self, partition: PartitionId, group: &GroupHead) -> bool {
+        let dropped_in = self.drops.get(&partition);
+        dropped_in.is_some_and(|sequence| *sequence >= group.sequence)
     }
 
     /// Advances the segments' durable ends in `table` over the batches that were written in place after the checkpoint.
@@ -217,6 +224,7 @@ impl JournalTail {
         if !frames_are_valid(&last, &group) {
             self.groups.pop();
             self.extents.retain(|(group, ..)| *group != last);
+            self.drops.retain(|_, sequence| *sequence != last.sequence);
             // `next_sequence` is not lowered, so no new group gets the torn group's number.
         }
         Ok(())

@@ -78,6 +78,45 @@ fn a_bad_last_group_without_a_mark_is_a_torn_tail() {
 }
 
 #[test]
+fn a_checkpoint_may_omit_a_partition_whose_last_changes_it_does_not_cover() {
+    type Step = fn(&Rig);
+    let steps: [Step; 3] = [
+        |rig| rig.append(rig.end()..rig.end() + 1, 300),
+        |rig| rig.create(&[partition(0)], settings(8192)),
+        |rig| drop(rig.log.delete_before(partition(0), offset(1)).unwrap()),
+    ];
+    for order in 0..27 {
+        let rig = Rig::new();
+        rig.append(0..2, 300);
+        rig.flush_and_save();
+        for place in [1, 3, 9] {
+            steps[order / place % 3](&rig);
+        }
+        rig.log.drop_partitions(&[partition(0)]).unwrap();
+        assert_eq!(rig.log.checkpoint_step(), StepOutcome::Worked);
+
+        let rig = rig.crash(CrashMode::LoseAll);
+        assert_eq!(rig.log.partitions(), [], "order {order}");
+        rig.create(&[partition(0)], settings(4096));
+        rig.append(0..3, 50);
+        rig.crash(CrashMode::LoseAll).check_records(0..3, 50);
+    }
+}
+
+#[test]
+fn a_drop_in_a_torn_group_keeps_the_partition() {
+    let rig = Rig::new();
+    rig.append(0..1, 300);
+    rig.create(&[partition(1)], settings(4096));
+    rig.queue(1, 0, 3000).unwrap();
+    rig.log.drop_partitions(&[partition(0)]).unwrap();
+    // The drop shares the fourth group with that append.
+    rig.flip(&rig.file(".journal"), 3 * 4096 + 2000);
+
+    rig.crash(CrashMode::KeepAll).check_records(0..1, 300);
+}
+
+#[test]
 fn a_bad_table_below_the_durable_end_refuses_the_start_and_changes_nothing() {
     for (group, byte) in [(4096, 10), (4096, 70), (2 * 4096, 10), (2 * 4096, 100)] {
         let (rig, path, _) = two_groups(true);
