@@ -76,8 +76,8 @@ pub(super) fn open(
         .map_err(|error| io_error("cannot create the log's directories", error))?;
     let log = assemble(disk, options, sealer, &table, &tail)?;
 
-    // On a copy-on-write file system, rewriting the last group needs free space. Do it first, before truncating and
-    // flushing can use up that space.
+    // The replay skips the changes before a drop, so a drop in the last group must be durable first. On a copy-on-write
+    // file system the rewrite needs free space, so it also comes before truncating and flushing can use that up.
     let written = log.rewrite_last_group(&tail);
     if !table.clean {
         log.truncate_unsynced(&table)
@@ -279,7 +279,7 @@ impl Log {
         Ok(())
     }
 
-    /// Converts a journal entry to a change. Returns `None` if it is already applied, or its partition is dropped.
+    /// Converts a journal entry to a change. Returns `None` if it is already applied, or a later drop makes it void.
     fn replayed(
         &self,
         tail: &JournalTail,

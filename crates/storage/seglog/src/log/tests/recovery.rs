@@ -83,7 +83,9 @@ fn a_checkpoint_may_omit_a_partition_whose_last_changes_it_does_not_cover() {
     let steps: [Step; 3] = [
         |rig| rig.append(rig.end()..rig.end() + 1, 300),
         |rig| rig.create(&[partition(0)], settings(8192)),
-        |rig| drop(rig.log.delete_before(partition(0), offset(1)).unwrap()),
+        |rig| {
+            rig.log.delete_before(partition(0), offset(1)).unwrap();
+        },
     ];
     for order in 0..27 {
         let rig = Rig::new();
@@ -101,6 +103,30 @@ fn a_checkpoint_may_omit_a_partition_whose_last_changes_it_does_not_cover() {
         rig.append(0..3, 50);
         rig.crash(CrashMode::LoseAll).check_records(0..3, 50);
     }
+}
+
+#[test]
+fn after_a_restart_a_partition_is_not_recreated_until_a_checkpoint_covers_its_drop() {
+    let rig = Rig::new();
+    rig.create(&[partition(1)], settings(4096));
+    rig.append(0..2, 300);
+    rig.flush_and_save();
+    rig.append(2..3, 300);
+    // The full disk will keep this append in the journal, and so the drop after it.
+    rig.queue(1, 0, 300).unwrap();
+    rig.log.drop_partitions(&[partition(0)]).unwrap();
+    assert_eq!(rig.log.checkpoint_step(), StepOutcome::Worked);
+    let disk = rig.disk.crash(CrashMode::LoseAll, 1);
+    disk.set_capacity(Some(0));
+
+    let rig = Rig::on(disk);
+    let created = rig.log.create_partitions(&[partition(0)], settings(4096));
+    assert!(matches!(created, Err(StoreError::Full)), "{created:?}");
+
+    rig.make_room();
+    rig.create(&[partition(0)], settings(4096));
+    rig.append(0..3, 50);
+    rig.crash(CrashMode::LoseAll).check_records(0..3, 50);
 }
 
 #[test]
