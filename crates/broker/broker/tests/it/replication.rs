@@ -35,6 +35,7 @@ use test_broker::{eventually, options};
 use tokio::time::timeout;
 use wire::Batch;
 
+use crate::any_node::groups::partition_of;
 use crate::calls::Calls as _;
 use crate::cluster::{ClusterNode, Hub, until_applied};
 use crate::fixtures::{
@@ -80,7 +81,7 @@ impl Replicas {
     fn group_partition(&self) -> PartitionId {
         PartitionId {
             topic: self.hub.catalog().topic(&topic("__groups")).unwrap().id,
-            index: wire::partition_for_key(b"g", 32),
+            index: partition_of("g"),
         }
     }
 
